@@ -50,9 +50,11 @@ async fn main() -> ExitCode {
 }
 
 async fn run(args: &Args) -> Result<(), BoxError> {
+    // One listener serves both waits, so that no signal is lost between them.
+    let mut ctrl_c = std::pin::pin!(tokio::signal::ctrl_c());
     let scene = tokio::select! {
         scene = play::play(args) => scene?,
-        _ = tokio::signal::ctrl_c() => return Err("interrupted".into()),
+        _ = &mut ctrl_c => return Err("interrupted".into()),
     };
     let seen = &scene.evidence;
     if args.json {
@@ -66,7 +68,7 @@ async fn run(args: &Args) -> Result<(), BoxError> {
             seen.metrics.iter().for_each(|at| say(&format!("For Prometheus: http://{at}/metrics")));
             say("\nCtrl-C ends it.");
         }
-        tokio::signal::ctrl_c().await?;
+        ctrl_c.await?;
     }
     scene.end().await
 }

@@ -389,8 +389,9 @@ impl Telemetry {
     /// resumed after the flush.
     ///
     /// If a future from [`stopping`](Self::stopping) is alive at a signal, `work` has up to `within` to
-    /// finish, and its requests can still take locks. Otherwise `work` is polled only until the node has
-    /// stopped, and is dropped with its open requests when this method returns.
+    /// finish, and its requests can still take locks. So can background tasks, which should therefore end by
+    /// `stopping` too. Without such a future, `work` is polled only until the node has stopped, and is dropped
+    /// with its open requests when this method returns.
     ///
     /// # Errors
     /// Fails if the signal handlers cannot be installed. The node is then shut down without running `work`.

@@ -13,7 +13,7 @@ use leasehold::{
     BoxError, ElectionBuilder, MemoryStore, Node, Stopped, Term, TestWallClock, TokioClock, WorkResult,
     ractor::Actor,
     shards::ShardsBuilder,
-    shutdown::{Signals, on_signal},
+    shutdown::Signals,
     store::{SystemWallClock, WallClock},
 };
 use startup::Startup;
@@ -362,7 +362,8 @@ impl Replica {
     /// - Telemetry gets another 2 s to flush.
     ///
     /// Requests in flight can still acquire locks until the server has ended. With the default timeout, they
-    /// can do so for at most 16 s after the signal.
+    /// can do so for at most 16 s after the signal. So can every other task outside of a worker. End your loops
+    /// and waits for leases by [`Stopping`], or they may begin a job that the end of the shutdown cuts off.
     ///
     /// Return from `main` when this method returns.
     ///
@@ -387,11 +388,9 @@ impl Replica {
         self.probe.is_running.store(true, Relaxed);
         // `early_exit` is the server's outcome if it ends first, and `failure` is an error of the node.
         let (early_exit, failure) = tokio::select! {
-            // Signals are polled first, because `on_signal` would hand over at once. It is only used here to
-            // learn of failures.
             biased;
             () = signals.wait_to_stop(&self.node) => (None, None),
-            result = on_signal(&self.node, within) => (None, result.err()),
+            result = leasehold::extension::shutdown_on_failure(&self.node, within) => (None, result.err()),
             exit = &mut serve => {
                 leasehold::extension::set_shutdown_trigger(&self.node, "its server has ended");
                 (Some(exit), None)

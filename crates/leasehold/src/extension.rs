@@ -120,6 +120,16 @@ pub fn set_shutdown_trigger(node: &Node, trigger: &str) {
     node.context().set_shutdown_trigger(trigger);
 }
 
+/// Like [`on_signal`](crate::shutdown::on_signal), for a caller that listens for the signals itself. tokio
+/// wakes two listeners in any order, so a second one could shut the node down before the caller drains.
+///
+/// # Errors
+/// If the node has ended by itself, or one of its elections has failed.
+pub async fn shutdown_on_failure(node: &Node, within: Duration) -> std::io::Result<Stopped> {
+    let failure = node.failure().await;
+    crate::shutdown::shut_down(node, within, failure).await
+}
+
 /// Shuts a node down while the application drains its in-flight requests, which can still take locks.
 /// `within` is the shutdown timeout. `drained` must resolve when draining has finished or been abandoned.
 pub async fn shutdown_beside(

@@ -22,7 +22,8 @@ use std::{io, time::Duration};
 /// The future also resolves, without a signal, if other code has shut the node down.
 ///
 /// A node that is shutting down refuses new locks. If your application's request handlers take locks, wait on
-/// [`Signals`] instead, drain the requests in flight, and then call [`Node::shutdown`].
+/// [`Signals`] instead, drain the requests in flight, and then call [`Node::shutdown`]. For the same reason,
+/// do not use this function beside `Replica::run` or `Telemetry::run`, which handle the signals themselves.
 ///
 /// Flush telemetry after the future has resolved, so that flushing does not delay the release of the leases.
 ///
@@ -48,14 +49,19 @@ pub fn on_signal(node: &Node, within: Duration) -> impl Future<Output = io::Resu
             () = signals.wait_to_stop(&node) => None,
             failure = node.failure() => failure,
         };
-        if let Some(reason) = &failure {
-            node.context().set_shutdown_trigger(reason);
-        }
-        let stopped = node.shutdown(within).await;
-        match failure {
-            Some(reason) => Err(io::Error::other(reason)),
-            None => Ok(stopped),
-        }
+        shut_down(&node, within, failure).await
+    }
+}
+
+/// Shuts the node down, and returns the `failure` that has caused this, if any, as an error.
+pub(crate) async fn shut_down(node: &Node, within: Duration, failure: Option<String>) -> io::Result<Stopped> {
+    if let Some(reason) = &failure {
+        node.context().set_shutdown_trigger(reason);
+    }
+    let stopped = node.shutdown(within).await;
+    match failure {
+        Some(reason) => Err(io::Error::other(reason)),
+        None => Ok(stopped),
     }
 }
 

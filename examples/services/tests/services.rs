@@ -2,6 +2,9 @@
 
 #![allow(clippy::unwrap_used, reason = "a test panics by design, in its helpers too")]
 
+#[path = "services/stops.rs"]
+mod stops;
+
 use leasehold_testkit::{
     process::{Process, Signal},
     steps::{PATIENCE, eventually, within},

@@ -111,7 +111,7 @@ fn role_of_a_service() {
     if !is_role("ending::role_of_a_service") {
         return;
     }
-    let runtime = Builder::new_current_thread().enable_all().build().unwrap();
+    let runtime = Builder::new_multi_thread().worker_threads(2).enable_all().build().unwrap();
     runtime.block_on(async {
         let setup = Telemetry::builder("service").otlp(std::env::var("COLLECTOR").unwrap());
         let telemetry = setup.prometheus(ANY).start().unwrap();

@@ -4,12 +4,20 @@ use crate::{
     cluster::Cluster,
     desk::{Desk, Jobs},
 };
-use leasehold::{Position, StoreErrorKind};
+use futures_util::future::join_all;
+use leasehold::{Position, Stopped, StoreErrorKind};
 use leasehold_service::prelude::*;
 use leasehold_testkit::{
     faults::Fault,
     process::{Process, Signal, is_role},
     steps::{PATIENCE, TTL},
+};
+use std::{
+    future::poll_fn,
+    pin::pin,
+    sync::Arc,
+    task::{Context, Wake, Waker},
+    time::Duration,
 };
 
 #[tokio::test(start_paused = true)]
@@ -36,22 +44,49 @@ async fn an_open_request_gets_its_lock_after_the_handoff() {
     let mut server = Process::spawn(&mut Process::role("replica::role_of_a_server")).unwrap();
     server.line("serves", PATIENCE).await;
     server.signal(Signal::TERM);
-    server.line("stopped: Clean", PATIENCE).await;
+    server.line("all have stopped", PATIENCE).await;
 }
 
-#[tokio::test]
+/// Stalls the waking thread as a busy host does, so that the woken future runs before the next one is woken.
+struct PreemptingWaker(Waker);
+
+impl Wake for PreemptingWaker {
+    fn wake(self: Arc<Self>) {
+        self.0.wake_by_ref();
+        std::thread::sleep(Duration::from_millis(5));
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "a role that another test runs as a process"]
 async fn role_of_a_server() {
     if !is_role("replica::role_of_a_server") {
         return;
     }
-    let replica = Replica::in_memory().await.unwrap();
-    let elector = replica.node.election("leader").ttl(TTL).campaign().await.unwrap();
-    let stopped = replica.run(async |stopping| {
-        println!("serves");
-        stopping.await;
-        elector.position().wait_for(|position| *position == Position::Stopped).await.unwrap();
-        replica.node.lease("stock").ttl(TTL).acquire().await?.release().await
+    // tokio wakes the listeners of a signal in a random order, so several replicas try several orders.
+    let mut replicas = Vec::new();
+    for _ in 0..12 {
+        let replica = Replica::in_memory().await.unwrap();
+        let elector = replica.node.election("leader").ttl(TTL).campaign().await.unwrap();
+        replicas.push((replica, elector));
+    }
+    let all_serve = tokio::sync::Barrier::new(replicas.len());
+    let mut runs = pin!(join_all(replicas.iter().map(|(replica, elector)| {
+        replica.run(async |stopping| {
+            if all_serve.wait().await.is_leader() {
+                println!("serves");
+            }
+            stopping.await;
+            elector.position().wait_for(|position| *position == Position::Stopped).await.unwrap();
+            replica.node.lease("stock").ttl(TTL).acquire().await?.release().await
+        })
+    })));
+    let results = poll_fn(|context| {
+        let waker = Waker::from(Arc::new(PreemptingWaker(context.waker().clone())));
+        runs.as_mut().poll(&mut Context::from_waker(&waker))
     });
-    println!("stopped: {:?}", stopped.await.unwrap());
+    for stopped in results.await {
+        assert_eq!(stopped.unwrap(), Stopped::Clean);
+    }
+    println!("all have stopped");
 }
