@@ -1,13 +1,9 @@
-//! Writes lines on a background thread, so that a slow reader never blocks the caller.
+//! The background writers for standard error and for files.
 //!
 //! A write blocks on a full pipe or a dead network file system. That must not happen to the thread that
-//! renews leases, and standard error cannot be made non-blocking, since the command shares it. So a separate
-//! thread writes from a bounded queue. Lines that do not fit are dropped and counted.
-//!
-//! `tracing_appender::non_blocking` does nearly this. But it does not count the lines that could not be
-//! written, and if its queue is full at the end, it prints that to standard output, which belongs to the
-//! command.
+//! renews leases, and standard error cannot be made non-blocking, since the command shares it.
 
+pub use leasehold_otel::background_writer::BackgroundWriter;
 use rustix::{
     fs::{Mode, OFlags},
     io::{Errno, retry_on_intr, write},
@@ -17,107 +13,41 @@ use std::{
     io,
     os::{fd::AsFd, unix::fs::MetadataExt},
     path::{Path, PathBuf},
-    sync::{
-        Arc, OnceLock,
-        atomic::{AtomicU64, Ordering},
-        mpsc::{Receiver, SyncSender, sync_channel},
-    },
+    sync::OnceLock,
     time::Duration,
 };
 
-/// The capacity of the queue, in lines.
-const QUEUE_CAPACITY: usize = 1024;
-
-/// The stack size of the writer thread, in bytes.
-const STACK_SIZE: usize = 128 * 1024;
-
 static STDERR: OnceLock<BackgroundWriter> = OnceLock::new();
 
-/// Writes lines to a file, a FIFO or standard error. Cheap to clone; the clones share one queue.
-#[derive(Debug, Clone)]
-pub struct BackgroundWriter {
-    queue: SyncSender<Job>,
-    dropped: Arc<AtomicU64>,
+/// Returns the shared writer for standard error, which starts on first use.
+pub fn stderr() -> &'static BackgroundWriter {
+    STDERR.get_or_init(|| start(Target { path: None, file: None, ends_mid_line: false }))
 }
 
-#[derive(Debug)]
-enum Job {
-    Line(Vec<u8>),
-    /// Answered when all earlier lines are written or dropped.
-    Flush(SyncSender<()>),
-}
-
-impl BackgroundWriter {
-    /// Returns the shared writer for standard error, which starts on first use.
-    pub fn stderr() -> &'static Self {
-        STDERR.get_or_init(|| Self::start(Target { path: None, file: None, ends_mid_line: false }))
-    }
-
-    /// Flushes standard error, if it was used, for at most `timeout`.
-    pub fn flush_stderr(timeout: Duration) {
-        if let Some(stderr) = STDERR.get() {
-            stderr.flush(timeout);
-        }
-    }
-
-    /// Starts a writer that appends to the file or FIFO at `path`. A missing file is created. A FIFO does not
-    /// need to have a reader yet. The file is reopened if it is rotated.
-    ///
-    /// # Errors
-    /// If `path` cannot be opened for appending. Later failures only drop lines.
-    pub fn append(path: &Path) -> Result<Self, Errno> {
-        let mut target = Target { path: Some(path.to_owned()), file: None, ends_mid_line: false };
-        match target.open() {
-            // ENXIO means that the FIFO has no reader yet. Each write tries to open it again.
-            Ok(()) | Err(Errno::NXIO) => Ok(Self::start(target)),
-            Err(errno) => Err(errno),
-        }
-    }
-
-    fn start(target: Target) -> Self {
-        let (queue, jobs) = sync_channel(QUEUE_CAPACITY);
-        let dropped = Arc::new(AtomicU64::new(0));
-        let dropped_by_thread = dropped.clone();
-        let thread = std::thread::Builder::new().name("leasehold-writer".into()).stack_size(STACK_SIZE);
-        // If the thread cannot be started, every line is dropped.
-        thread.spawn(move || run_jobs(target, jobs, &dropped_by_thread)).ok();
-        Self { queue, dropped }
-    }
-
-    /// Queues one newline-terminated line, or drops it if the queue is full. Never blocks.
-    pub fn put(&self, line: Vec<u8>) {
-        if self.queue.try_send(Job::Line(line)).is_err() {
-            self.dropped.fetch_add(1, Ordering::Relaxed);
-        }
-    }
-
-    /// Returns how many lines were dropped so far, because the queue was full or a write failed.
-    #[must_use]
-    pub fn dropped(&self) -> u64 {
-        self.dropped.load(Ordering::Relaxed)
-    }
-
-    /// Waits at most `timeout` until all queued lines are written or dropped. It blocks, so use it only at
-    /// exit. Returns `false` if the time ran out, or if the queue is full.
-    pub fn flush(&self, timeout: Duration) -> bool {
-        let (done_tx, done_rx) = sync_channel(1);
-        self.queue.try_send(Job::Flush(done_tx)).is_ok() && done_rx.recv_timeout(timeout).is_ok()
+/// Flushes standard error, if it was used, for at most `timeout`.
+pub fn flush_stderr(timeout: Duration) {
+    if let Some(stderr) = STDERR.get() {
+        stderr.flush(timeout);
     }
 }
 
-/// The loop of the writer thread, which ends when all senders are dropped.
-fn run_jobs(mut target: Target, jobs: Receiver<Job>, dropped: &AtomicU64) {
-    for job in jobs {
-        match job {
-            Job::Line(line) => {
-                let is_written = target.write(line);
-                if !is_written {
-                    dropped.fetch_add(1, Ordering::Relaxed);
-                }
-            }
-            Job::Flush(done) => _ = done.send(()),
-        }
+/// Starts a writer that appends to the file or FIFO at `path`. A missing file is created. A FIFO does not
+/// need to have a reader yet. The file is reopened if it is rotated.
+///
+/// # Errors
+/// If `path` cannot be opened for appending. Later failures only drop lines.
+pub fn append(path: &Path) -> Result<BackgroundWriter, Errno> {
+    let mut target = Target { path: Some(path.to_owned()), file: None, ends_mid_line: false };
+    match target.open() {
+        // ENXIO means that the FIFO has no reader yet. Each write tries to open it again.
+        Ok(()) | Err(Errno::NXIO) => Ok(start(target)),
+        Err(errno) => Err(errno),
     }
+}
+
+fn start(mut target: Target) -> BackgroundWriter {
+    // No line lingers, so that it stays close to the output of the command.
+    BackgroundWriter::start(Duration::ZERO, move |line, _| target.write(line))
 }
 
 /// The file, FIFO or standard error that the thread writes to.
@@ -200,7 +130,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let [path, old] = ["events", "events.1"].map(|name| dir.path().join(name));
         std::fs::write(&path, "old\n").unwrap();
-        let writer = BackgroundWriter::append(&path).unwrap();
+        let writer = append(&path).unwrap();
         writer.put(b"one\n".to_vec());
         writer.put(b"more\n".to_vec());
         assert!(writer.flush(FLUSH_TIMEOUT));
@@ -216,7 +146,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("fifo");
         leasehold_testkit::process::make_fifo(&path);
-        let writer = BackgroundWriter::append(&path).unwrap();
+        let writer = append(&path).unwrap();
         writer.put(b"nobody\n".to_vec());
         assert!(writer.flush(FLUSH_TIMEOUT));
         assert_eq!(writer.dropped(), 1);

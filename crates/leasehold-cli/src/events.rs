@@ -1,14 +1,18 @@
 //! Writes machine-readable events, one JSON object per line, to a file, a FIFO or standard error.
 //!
 //! The names and fields are a stable interface. Writing an event never blocks or fails the caller; see
-//! [`background_writer`](crate::background_writer).
+//! [`background_writer`].
 
 mod event;
 
 pub(crate) use event::ms;
 pub use event::{Event, Past};
 
-use crate::{background_writer::BackgroundWriter, child::ChildStatus, log::Level};
+use crate::{
+    background_writer::{self, BackgroundWriter},
+    child::ChildStatus,
+    log::Level,
+};
 use jiff::Timestamp;
 use leasehold::{Fence, LeaseName, ReplicaId, Term, observe::Happening, store::sync::lock};
 use rustix::io::Errno;
@@ -101,9 +105,9 @@ impl Events {
     pub fn open(path: Option<&Path>, replica: &ReplicaId, log: Level) -> Result<Self, EventsError> {
         let writer = match path {
             None => None,
-            Some(path) if path == Path::new("-") => Some(BackgroundWriter::stderr().clone()),
+            Some(path) if path == Path::new("-") => Some(background_writer::stderr().clone()),
             Some(path) => Some(
-                BackgroundWriter::append(path)
+                background_writer::append(path)
                     .map_err(|errno| EventsError { path: path.display().to_string(), errno })?,
             ),
         };

@@ -1,6 +1,6 @@
 //! The log: what `tracing` reports, on standard error.
 
-use crate::{background_writer::BackgroundWriter, escape};
+use crate::{background_writer, escape};
 use leasehold::store::Finding;
 use leasehold_otel::Telemetry;
 use std::{
@@ -216,7 +216,7 @@ struct Stderr {
 
 impl Write for Stderr {
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
-        BackgroundWriter::stderr().put(match self.format {
+        background_writer::stderr().put(match self.format {
             Format::Text => line.to_vec(),
             Format::Json => escape::lines(&String::from_utf8_lossy(line)).into_bytes(),
         });

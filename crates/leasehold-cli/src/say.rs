@@ -3,7 +3,7 @@
 //! `println!` and `eprintln!` panic when their stream is closed; these functions tolerate that.
 //! Subcommands that run a command, such as `run` and `elect`, leave standard output to that command.
 
-use crate::{background_writer::BackgroundWriter, escape, exit::Exit, log};
+use crate::{background_writer, escape, exit::Exit, log};
 use rustix::io::Errno;
 use std::{
     fmt::Display,
@@ -62,7 +62,7 @@ pub fn to_a_person(text: impl Display) {
 
 /// Queues text for standard error, with control characters escaped.
 pub fn raw(text: &str) {
-    BackgroundWriter::stderr().put(escape::lines(text).into_bytes());
+    background_writer::stderr().put(escape::lines(text).into_bytes());
 }
 
 /// Writes text to standard output, with control characters escaped, and flushes it.
@@ -106,5 +106,5 @@ pub fn still_read() -> Result<(), Unwritten> {
 
 /// Flushes standard error at the end of the program, for at most half a second.
 pub fn finish() {
-    BackgroundWriter::flush_stderr(FLUSH_TIMEOUT);
+    background_writer::flush_stderr(FLUSH_TIMEOUT);
 }

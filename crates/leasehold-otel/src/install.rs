@@ -1,6 +1,10 @@
 //! [`Telemetry::install`], which sets up a `tracing` subscriber for a process that has none.
 
-use crate::{Telemetry, error::InstallError, stderr::Stderr};
+use crate::{
+    Telemetry,
+    error::InstallError,
+    stderr::{self, Stderr},
+};
 use std::io::{self, IsTerminal};
 use tracing::level_filters::LevelFilter;
 use tracing_subscriber::{EnvFilter, Layer, layer::SubscriberExt, util::SubscriberInitExt};
@@ -18,11 +22,17 @@ impl Telemetry {
     /// # Ok(()) }
     /// ```
     ///
-    /// # If standard error blocks
+    /// # When lines are written
     ///
-    /// A line is written before the call that logs it returns, unless that takes over 100 ms. Lines are then
-    /// queued until the log has caught up. Beyond 4 MiB, the oldest are dropped, and the log says how many.
-    /// Shutting down this `Telemetry` waits for the queue to drain, up to the shutdown timeout.
+    /// A thread writes the lines in their order. A call waits for it, for at most 100 ms, if it logs a warning
+    /// or an error, or if 64 KiB are queued. If nothing is written in that time, no call waits until the log
+    /// has caught up. Beyond 4 MiB, the oldest lines are dropped, and the log says how many.
+    ///
+    /// Shutting down or dropping this `Telemetry` waits for the queue to drain, up to the shutdown timeout or
+    /// 100 ms, whichever ends later. From then on, calls wait for lines of every level.
+    ///
+    /// `process::exit` and an abort lose what is queued: the latest lines below a warning, and lines of any
+    /// level while the reader is behind. So shut down first.
     ///
     /// # Errors
     /// [`InstallError`] if there is a subscriber already. It stays in use.
@@ -32,11 +42,17 @@ impl Telemetry {
         // node was started, from closing.
         #[allow(clippy::expect_used, reason = "the directive is a valid constant")]
         let filter = filter.add_directive("ractor=off".parse().expect("a directive"));
-        let mut log_layer = tracing_subscriber::fmt::layer().with_writer(|| Stderr);
+        let mut log_layer = tracing_subscriber::fmt::layer().with_writer(Stderr);
         if !io::stderr().is_terminal() {
             log_layer = log_layer.with_ansi(false);
         }
         let log_layer = log_layer.with_filter(filter);
-        tracing_subscriber::registry().with(self.layer()).with(log_layer).try_init().map_err(|_| InstallError)
+        tracing_subscriber::registry()
+            .with(self.layer())
+            .with(log_layer)
+            .try_init()
+            .map_err(|_| InstallError)?;
+        stderr::expect_flush();
+        Ok(())
     }
 }

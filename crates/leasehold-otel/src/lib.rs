@@ -48,6 +48,8 @@
 
 #![cfg_attr(docsrs, feature(doc_cfg))]
 
+#[doc(hidden)]
+pub mod background_writer;
 mod backlogs;
 mod catalogue;
 mod environment;

@@ -1,94 +1,55 @@
-//! Writes the log to standard error from a separate thread, so that a pipe that nobody reads cannot freeze
-//! the process.
+//! The log on standard error, and which of its lines their callers wait for.
 //!
-//! A caller waits until its line is written, because nothing would flush a queue at `process::exit`, or after
-//! the last line of `main`. If that takes too long, callers only queue their lines, until the thread has
-//! caught up.
+//! A wait costs a round trip between two threads, but nothing flushes the queue at `process::exit`. So callers
+//! wait for warnings and errors, and for all lines that follow the last flush.
 
+use crate::background_writer::BackgroundWriter;
 use std::{
-    collections::VecDeque,
     io::{self, Write},
-    sync::{Condvar, Mutex, MutexGuard, OnceLock, PoisonError},
-    thread,
+    sync::{
+        OnceLock,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
     time::Duration,
 };
+use tracing::{Level, Metadata};
+use tracing_subscriber::fmt::MakeWriter;
 
-/// The log counts as blocked if a line waits for this long.
-const MAX_WAIT: Duration = Duration::from_millis(100);
-/// The size of a blocked log's queue above which its oldest lines are dropped.
-const MAX_QUEUED_BYTES: usize = 4 * 1024 * 1024;
+const LINGER: Duration = Duration::from_millis(1);
+const MIN_FLUSH_TIME: Duration = Duration::from_millis(100);
 
-static QUEUE: Mutex<Queue> = Mutex::new(Queue {
-    lines: VecDeque::new(),
-    bytes: 0,
-    total_queued: 0,
-    total_finished: 0,
-    dropped: 0,
-    is_blocked: false,
-});
-/// Wakes the writer thread.
-static LINE_QUEUED: Condvar = Condvar::new();
-/// Wakes the callers that wait for their lines.
-static LINE_WRITTEN: Condvar = Condvar::new();
+static WRITER: OnceLock<BackgroundWriter> = OnceLock::new();
+/// Whether a `Telemetry` has installed the log, and is still to flush it.
+static IS_FLUSH_AHEAD: AtomicBool = AtomicBool::new(false);
 
-/// The lines that wait for the writer thread, and that thread's progress.
-struct Queue {
-    lines: VecDeque<Vec<u8>>,
-    /// The total size of `lines`.
-    bytes: usize,
-    /// The number of lines that were ever queued.
-    total_queued: u64,
-    /// How many of those were written, or reported as dropped.
-    total_finished: u64,
-    /// The number of dropped lines that the writer thread has yet to report.
-    dropped: u64,
-    /// Whether callers return without waiting. Set when a wait times out, and cleared when the queue is
-    /// empty.
-    is_blocked: bool,
-}
+/// The destination of the log.
+pub(crate) struct Stderr;
 
-impl Queue {
-    /// Appends a line. If the log is blocked and the queue is full, drops the oldest lines first.
-    fn push(&mut self, line: &[u8]) {
-        while self.is_blocked
-            && self.bytes > MAX_QUEUED_BYTES
-            && let Some(oldest) = self.lines.pop_front()
-        {
-            self.bytes -= oldest.len();
-            self.dropped += 1;
-        }
+impl MakeWriter<'_> for Stderr {
+    type Writer = LineWriter;
 
-        self.lines.push_back(line.to_vec());
-        self.bytes += line.len();
-        self.total_queued += 1;
+    fn make_writer(&self) -> LineWriter {
+        LineWriter { is_urgent: true }
+    }
+
+    fn make_writer_for(&self, metadata: &Metadata<'_>) -> LineWriter {
+        LineWriter { is_urgent: *metadata.level() <= Level::WARN || !IS_FLUSH_AHEAD.load(Relaxed) }
     }
 }
 
-fn lock_queue() -> MutexGuard<'static, Queue> {
-    QUEUE.lock().unwrap_or_else(PoisonError::into_inner)
+/// Each call of `write` must pass one whole line.
+pub(crate) struct LineWriter {
+    is_urgent: bool,
 }
 
-/// The log's writer. Each call of `write` must pass one whole line.
-pub(crate) struct Stderr;
-
-impl Write for Stderr {
+impl Write for LineWriter {
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
-        static HAS_THREAD: OnceLock<bool> = OnceLock::new();
-        let spawn_writer =
-            || thread::Builder::new().name("leasehold-log".to_owned()).spawn(write_lines).is_ok();
-        // The first line starts the writer thread. If that fails, all lines are written directly.
-        let has_thread = *HAS_THREAD.get_or_init(spawn_writer);
-        if !has_thread {
+        let writer =
+            WRITER.get_or_init(|| BackgroundWriter::start(LINGER, |line, gap| write_line(&line, gap)));
+        if !writer.has_thread() {
             return io::stderr().write(line);
         }
-
-        let mut queue = lock_queue();
-        queue.push(line);
-        LINE_QUEUED.notify_one();
-
-        if !queue.is_blocked {
-            wait_until_written(queue, MAX_WAIT);
-        }
+        writer.put_patiently(line.to_vec(), self.is_urgent);
         Ok(line.len())
     }
 
@@ -98,44 +59,26 @@ impl Write for Stderr {
     }
 }
 
-/// Blocks until the queued lines are written, for at most `within`.
+fn write_line(line: &[u8], dropped: u64) -> bool {
+    if dropped > 0 {
+        let warning =
+            format!("WARN leasehold: the log was not read, so lines are missing here dropped={dropped}\n");
+        // There is nowhere left to report an error.
+        let _ = io::stderr().write_all(warning.as_bytes());
+    }
+    io::stderr().write_all(line).is_ok()
+}
+
+/// Lets callers leave their lines in the queue, until [`flush`] is called.
+pub(crate) fn expect_flush() {
+    IS_FLUSH_AHEAD.store(true, Relaxed);
+}
+
+/// Blocks until the queued lines are written, for at most `within` or [`MIN_FLUSH_TIME`].
 pub(crate) fn flush(within: Duration) {
-    wait_until_written(lock_queue(), within);
-}
-
-/// Waits for the lines queued so far, and marks the log as blocked if that times out.
-fn wait_until_written(queue: MutexGuard<'_, Queue>, within: Duration) {
-    let target_count = queue.total_queued;
-    let wait_result =
-        LINE_WRITTEN.wait_timeout_while(queue, within, |queue| queue.total_finished < target_count);
-    let (mut queue, _) = wait_result.unwrap_or_else(PoisonError::into_inner);
-    queue.is_blocked |= queue.total_finished < target_count;
-}
-
-/// The main loop of the writer thread.
-fn write_lines() {
-    let mut queue = lock_queue();
-    loop {
-        let Some(line) = queue.lines.pop_front() else {
-            queue.is_blocked = false;
-            queue = LINE_QUEUED.wait(queue).unwrap_or_else(PoisonError::into_inner);
-            continue;
-        };
-        queue.bytes -= line.len();
-        let dropped = std::mem::take(&mut queue.dropped);
-        drop(queue);
-
-        // Write errors are ignored, because there is nowhere left to report them.
-        if dropped > 0 {
-            let warning = format!(
-                "WARN leasehold: the log was not read, so lines are missing here dropped={dropped}\n"
-            );
-            let _ = io::stderr().write_all(warning.as_bytes());
-        }
-        let _ = io::stderr().write_all(&line);
-
-        queue = lock_queue();
-        queue.total_finished += dropped + 1;
-        LINE_WRITTEN.notify_all();
+    IS_FLUSH_AHEAD.store(false, Relaxed);
+    if let Some(writer) = WRITER.get() {
+        // A collector that hangs may have used up all the time, which must not cost the last lines.
+        writer.flush(within.max(MIN_FLUSH_TIME));
     }
 }
