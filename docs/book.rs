@@ -8,6 +8,10 @@ include!(concat!(env!("OUT_DIR"), "/examples.rs"));
 #[path = "contributing/driver.rs"]
 mod store;
 
+#[cfg(test)]
+#[path = "recipes/jobs.rs"]
+mod jobs;
+
 #[test]
 fn the_page_about_drivers_shows_the_one_that_is_tested() {
     let without_indents = |text: &str| text.lines().map(str::trim).collect::<Vec<_>>().join("\n");

@@ -54,6 +54,9 @@ fn add_examples(page: &Path, tests: &mut String) -> Result {
         }
         let block = lines[at + 1..].iter().take_while(|line| line.trim() != "```");
         let mut code: String = block.flat_map(|line| [line, "\n"]).collect();
+        if let Some(recipe) = lines[..at].last().and_then(|line| annotation(line, "recipe")) {
+            fs::write(Path::new(&env::var("OUT_DIR")?).join(format!("recipe-{recipe}.rs")), &code)?;
+        }
         if let Some(scaffold) = lines[..at].last().and_then(|line| scaffold_named_by(line)) {
             let around = fs::read_to_string(&scaffold).map_err(|error| format!("{scaffold}: {error}"))?;
             let (before, after) =
@@ -67,6 +70,10 @@ fn add_examples(page: &Path, tests: &mut String) -> Result {
 }
 
 fn scaffold_named_by(line: &str) -> Option<String> {
-    let name = line.trim().strip_prefix("<!-- scaffold: ")?.strip_suffix(" -->")?;
-    Some(format!("scaffolds/{name}.rs"))
+    Some(format!("scaffolds/{}.rs", annotation(line, "scaffold")?))
+}
+
+/// Returns the name in a line `<!-- KIND: NAME -->`.
+fn annotation<'a>(line: &'a str, kind: &str) -> Option<&'a str> {
+    line.trim().strip_prefix(&format!("<!-- {kind}: "))?.strip_suffix(" -->")
 }

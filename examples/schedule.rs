@@ -9,6 +9,9 @@ use leasehold::{
 };
 use std::time::Duration;
 
+/// A row is stamped before it is committed, so the import stays behind by more than the longest transaction.
+const LAG_SECONDS: i64 = 600;
+
 #[tokio::main]
 async fn main() -> Result<(), BoxError> {
     let store = std::env::args().nth(1).unwrap_or_else(|| "sqlite:leases.db".into());
@@ -29,6 +32,8 @@ async fn main() -> Result<(), BoxError> {
 async fn import(run: Run) -> Result<(), BoxError> {
     let permit = run.term().check()?;
     // The times come from the slot, not from the clock: a late or repeated run covers the same period.
-    println!("under fence token {}: importing from {} to {}", permit.fence(), run.since(), run.slot());
+    let from = run.since().plus(-LAG_SECONDS);
+    let to = run.slot().plus(-LAG_SECONDS);
+    println!("under fence token {}: importing from {from} to {to}", permit.fence());
     Ok(())
 }

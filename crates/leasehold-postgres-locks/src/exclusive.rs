@@ -37,7 +37,9 @@ pub const MAX_WAIT: Duration = Duration::from_secs(24 * 60 * 60);
 /// use leasehold_postgres_locks::exclusive;
 ///
 /// let billed = exclusive(&mut client, "invoice-run", async |tx| {
-///     tx.execute("INSERT INTO invoice SELECT * FROM due", &[]).await
+///     // A separate `DELETE` would also remove the rows that arrive during the `INSERT`.
+///     let sql = "WITH billed AS (DELETE FROM due RETURNING *) INSERT INTO invoice SELECT * FROM billed";
+///     tx.execute(sql, &[]).await
 /// });
 /// println!("{} invoices", billed.await?);
 /// # Ok(())

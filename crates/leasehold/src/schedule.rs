@@ -13,7 +13,7 @@
 //!     .schedule("report", AtLeastOnce::default())
 //!     .every(Duration::from_secs(3600))
 //!     .run(|run| async move {
-//!         println!("reporting on the time from {} to {}", run.since(), run.slot());
+//!         println!("writing the report that is due at {}", run.slot());
 //!         Ok::<_, BoxError>(())
 //!     })
 //!     .await?;

@@ -75,13 +75,14 @@ impl Storage {
     /// next page of rows, each as `(position, receiver key, message)`. An empty page ends the job.
     ///
     /// Positions must be unique, like a primary key, and rows must always be returned in the same order of
-    /// position. A page may have any length, and the same page may be requested more than once.
+    /// position. A page may have any length, and the same page may be requested more than once. A row that
+    /// appears behind the position of the send, as by a late commit, is missed.
     ///
     /// The name of the term's lease identifies the job. Its progress is the checkpoint
     /// `leasehold.send_to_many` of that lease, so a later term resumes where this one left off, and returns
     /// at once if the job is done. The log shows the progress every 10 s.
     ///
-    /// The send backoff while any of these is true:
+    /// The send pauses while any of these is true:
     ///
     /// * At least 512 messages from this job are queued for the receivers of the next 512 rows.
     /// * At least 512 keys of the receiving kind have queued messages.

@@ -36,7 +36,9 @@ use tokio_postgres::{
 /// use leasehold_fence::postgres::exactly_once;
 ///
 /// let committed = exactly_once(client, &id, async |tx| {
-///     tx.execute("INSERT INTO invoice SELECT * FROM due", &[]).await
+///     // A separate `DELETE` would also remove the rows that arrive during the `INSERT`.
+///     let sql = "WITH billed AS (DELETE FROM due RETURNING *) INSERT INTO invoice SELECT * FROM billed";
+///     tx.execute(sql, &[]).await
 /// });
 /// println!("{} new", if committed.await?.is_new() { "invoices are" } else { "nothing is" });
 /// # Ok(())

@@ -43,7 +43,9 @@ use std::time::Duration;
 /// async fn job(id: SlotId) -> Result<Committed, Box<dyn std::error::Error + Send + Sync>> {
 ///     tokio::task::spawn_blocking(move || {
 ///         let mut db = rusqlite::Connection::open("billing.db")?;
-///         Ok(exactly_once(&mut db, &id, |tx| tx.execute("INSERT INTO invoice SELECT * FROM due", []))?)
+///         // Unlike PostgreSQL, SQLite admits no other writer between these two statements.
+///         let sql = "INSERT INTO invoice SELECT * FROM due; DELETE FROM due";
+///         Ok(exactly_once(&mut db, &id, |tx| tx.execute_batch(sql))?)
 ///     })
 ///     .await?
 /// }

@@ -47,7 +47,7 @@ use tokio::sync::watch;
 ///     .at_most_for(Duration::from_secs(600))
 ///     .on_failure(|failure| async move { eprintln!("the import needs attention: {failure:?}") })
 ///     .run(|run| async move {
-///         println!("importing the orders from {} to {}", run.since(), run.slot());
+///         println!("importing the new orders, due at {}", run.slot());
 ///         Ok::<_, BoxError>(())
 ///     })
 ///     .await?;

@@ -82,6 +82,10 @@ impl Run {
     /// Returns the start of this run's *window*. The run should process everything after this time, up to and
     /// including its own slot. For the first run, this is when the schedule began.
     ///
+    /// If you select rows by their timestamps, move both ends back by more than the writers' longest
+    /// transaction and the difference between the clocks. Otherwise no run reads a row that is stamped before
+    /// the slot and committed after the query. Where you can, mark the processed rows instead.
+    ///
     /// Later windows start at the last slot that succeeded, so they also cover slots that were skipped or
     /// given up. For example, if an hourly job succeeds at 01:00 and is given up at 02:00, the window of the
     /// 03:00 run starts at 01:00.
