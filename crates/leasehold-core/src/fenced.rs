@@ -215,6 +215,12 @@ pub trait Writer: Sync {
         self.issuer().is_none_or(|issuer| issuer == lease)
     }
 
+    /// Returns the grant behind this writer, which follows the renewals of its lease.
+    #[doc(hidden)]
+    fn live_grant(&self) -> Option<&Grant> {
+        None
+    }
+
     /// Reports that the resource of `mark` has refused this writer's token. An adapter calls this once for
     /// each refusal, in place of [`Stale::logged`].
     ///
@@ -265,6 +271,10 @@ impl Writer for Grant {
         Some(self.name())
     }
 
+    fn live_grant(&self) -> Option<&Grant> {
+        Some(self)
+    }
+
     fn is_shared(&self) -> bool {
         self.claim().attempt.is_shared()
     }
@@ -281,6 +291,10 @@ impl<W: Writer + ?Sized> Writer for &W {
 
     fn issuer(&self) -> Option<&LeaseName> {
         (*self).issuer()
+    }
+
+    fn live_grant(&self) -> Option<&Grant> {
+        (*self).live_grant()
     }
 
     fn is_of(&self, lease: &LeaseName) -> bool {

@@ -167,6 +167,10 @@ impl Writer for Access {
         Some(&self.mark().lease)
     }
 
+    fn live_grant(&self) -> Option<&Grant> {
+        Some(self.0.grant())
+    }
+
     fn refused(&self, mark: &Mark, stale: Stale) {
         self.0.on_refusal(mark, stale);
     }

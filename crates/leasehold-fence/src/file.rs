@@ -21,8 +21,8 @@
 //! ```
 //!
 //! Each write takes a [`Writer`], which presents the fencing token: a term's grant, or a plain [`Fence`]. A
-//! clone of `term.grant()` limits the wait for the file lock to the rest of the term. Reads, and writes with
-//! a plain `Fence`, wait for up to 30 s.
+//! clone of `term.grant()` limits the wait for the file lock to the time for which the lease is trusted when
+//! the call begins. Reads, and writes with a plain `Fence`, wait for up to 30 s.
 //!
 //! All I/O blocks the thread. During a term, use `Term::spawn_blocking`, so that the release of the lease
 //! waits for the write: `term.spawn_blocking(move |_| ledger.append(&grant, line))`.
@@ -39,6 +39,7 @@
 //!
 //! # What is not guaranteed
 //! * Writes by other means are not prevented. Later writes may then be refused, because the file has changed.
+//! * A former holder can write until its successor writes, or calls [`raise_mark`](Fenced::raise_mark).
 //! * Reads by other means can see a partial append.
 //! * A network file system must support locks between hosts. NFS 4 does, unless its server is configured
 //!   otherwise.
@@ -50,8 +51,9 @@ mod folder;
 mod lock;
 mod record;
 
+use crate::refusal;
 use folder::{canonicalize, sync_folder};
-use leasehold_core::{Fence, FencedError, Mark, Writer};
+use leasehold_core::{Fence, FencedError, Mark, Writer, fenced::compare};
 use lock::Lock;
 use record::{PendingAppend, Record};
 use std::{
@@ -106,6 +108,17 @@ impl Fenced {
     pub fn new(path: impl AsRef<Path>, mark: Mark) -> Result<Self, FencedError> {
         let path = canonicalize(path.as_ref()).map_err(FencedError::failed)?;
         Ok(Self { path, mark, write_order: Arc::default() })
+    }
+
+    /// Raises the mark to the writer's token, so that former holders can no longer change the file. Call this
+    /// before a term's first [`read`](Self::read). The content stays, and a missing file stays missing.
+    ///
+    /// # Errors
+    /// Returns a [`FencedError`] if the writer is refused or an I/O operation fails. The call can be repeated.
+    pub fn raise_mark(&self, writer: &impl Writer) -> Result<(), FencedError> {
+        let Admission { lock, fence, last_record } = self.admit(writer)?;
+        lock.check_writer(writer)?;
+        self.save(&Record::new(&self.mark, fence, None, last_record), &[])
     }
 
     /// Replaces the content of the file. The new file has the same permissions, but may have another owner.
@@ -195,7 +208,8 @@ impl Fenced {
         let (fence, trusted_for) = self.mark.present(writer)?;
         let lock = Lock::acquire(&self.sibling_path(LOCK_SUFFIX), trusted_for)?;
         let last_record = self.recover()?;
-        self.mark.admit(last_record.as_ref().map(|last_record| last_record.fence), fence)?;
+        let highest = last_record.as_ref().map(|last_record| last_record.fence);
+        refusal::report(writer, &self.mark, compare(highest, fence))?;
         Ok(Admission { lock, fence, last_record })
     }
 

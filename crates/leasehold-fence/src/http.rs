@@ -27,15 +27,16 @@
 //! A client sends its requests through a [`PresentLayer`], or adds [`headers`] to them:
 //!
 //! ```no_run
-//! # async fn example(client: reqwest::Client, grant: leasehold_core::Grant) -> Result<(), Box<dyn std::error::Error>> {
+//! # async fn example(client: reqwest::Client, term: leasehold::Term) -> Result<(), leasehold::BoxError> {
+//! use leasehold_fence::{Mark, http};
+//!
+//! let mark = Mark::new("prices", "price-feed")?;
 //! // This fails with `Lost` if the lease is no longer held.
-//! let (headers, time) = leasehold_fence::http::headers(grant.name(), &grant)?;
-//! let request = client.put("http://prices/prices").headers(headers)
-//!     .timeout(time.unwrap_or(std::time::Duration::MAX));
-//! let answer = request.send().await?;
-//! if let Some(stale) = leasehold_fence::http::stale(answer.status(), answer.headers()) {
-//!     // A later holder has written. Pass `stale` to `Term::outranked` to stop working under this token.
-//! }
+//! let (headers, _) = http::headers(&mark.lease, &term)?;
+//! let answer = client.put("http://prices/prices").headers(headers).send().await?;
+//! // This fails with `Stale` if a later holder has written.
+//! http::check(&mark, &term, answer.status(), answer.headers())?;
+//! answer.error_for_status()?;
 //! # Ok(())
 //! # }
 //! ```
@@ -84,6 +85,7 @@
 //!   token.
 
 mod fence_headers;
+mod group;
 mod in_process;
 mod marks;
 mod present;
@@ -94,7 +96,7 @@ mod upload;
 
 pub use in_process::InProcess;
 pub use marks::Marks;
-pub use present::{Present, PresentLayer, headers, is_unknown, stale};
+pub use present::{Present, PresentLayer, check, headers, is_unknown, stale};
 pub use serve::{FenceLayer, Fenced};
 pub use upload::interruptible;
 

@@ -6,53 +6,55 @@
 //! * **Exactly once**: a database remembers which *slots* (due times) of a schedule have taken effect. So a
 //!   job that runs again changes nothing.
 //!
-//! Name your resource with a [`Mark`], and write to it as a [`Writer`] through the [module for that kind of
-//! resource](#resources).
+//! A term *opens* a `Database` of PostgreSQL, Redis or SQLite, and then reads and writes through the result.
+//! That also shuts former holders out before the first read, and settles each write whose answer is lost.
 //!
 //! # Examples
 //! ```
 //! # #[tokio::main(flavor = "current_thread")]
 //! # async fn main() -> Result<(), leasehold::BoxError> {
-//! use leasehold_fence::{FencedError, Mark, sqlite};
+//! use leasehold_fence::sqlite::Database;
 //!
 //! let node = leasehold::Node::connect("memory:").await?;
-//! let mut db = rusqlite::Connection::open_in_memory()?;
-//! db.execute_batch("CREATE TABLE price (cents INTEGER)")?;
-//! let prices = Mark::new("prices", "price-feed")?;
+//! let connection = rusqlite::Connection::open_in_memory()?;
+//! connection.execute_batch("CREATE TABLE price (cents INTEGER)")?;
+//! let db = Database::new(connection);
 //!
-//! let first = node.lease("price-feed").acquire().await?;
-//! let old_token = first.term().fence();
-//! first.release().await?;
+//! let lock = node.lease("price-feed").acquire().await?;
+//! let prices = lock.term().open("prices", db.clone()).await?;
+//! let tx = prices.begin().await?;
+//! tx.execute("INSERT INTO price VALUES (350)", [])?;
+//! tx.commit().await?;
 //!
-//! let second = node.lease("price-feed").acquire().await?;
-//! sqlite::write(&mut db, &prices, second.term(), |tx| tx.execute("INSERT INTO price VALUES (350)", []))?;
-//!
-//! // A delayed write of the first holder is refused.
-//! let late = sqlite::write(&mut db, &prices, old_token, |tx| tx.execute("DELETE FROM price", []));
-//! assert!(matches!(late, Err(FencedError::Stale(_))));
+//! lock.release().await?;
+//! assert!(prices.begin().await.is_err());
 //! # Ok(())
 //! # }
 //! ```
 //!
 //! # Fenced writes
 //!
-//! Fenced writes work in the same way for all resources. The highest token that a resource has accepted is
+//! The *plain adapters* are the lower level, which only compares the token of each write. Name your resource
+//! with a [`Mark`], and write to it as a [`Writer`] through the [module for its kind](#resources).
+//!
+//! The highest token that a resource has accepted is
 //! its *mark*, which a [`Mark`] identifies by resource and lease. A *term* is the time for which one holder
 //! has the lease, under one token. A [`Writer`] is a term, or a bare token ([`Fence`]) that was received from
 //! another process. The write is accepted, or the result is a [`FencedError`]:
 //!
 //! | error | meaning | what to do |
 //! |---|---|---|
-//! | `Stale` | a later term has written | call `Term::outranked`: this term ends, and the next one's token is higher than all accepted ones |
+//! | `Stale` | a later term has written | return the error; if the writer is a term, the next one's token is higher than the mark |
 //! | `Lost` | the writer's term is over | stop |
 //! | `Stray` | the token is implausibly far above the mark | check where the token is from |
 //! | `Unreadable` | the mark is damaged | inspect and repair it |
 //! | `Failed` | the resource refused, or cannot be reached | nothing was written: try again |
 //! | `Unknown` | the answer was lost | write again, if the write may be repeated |
 //!
-//! Every error of a write has the method `is_unknown`. If it returns `false`, nothing was written, with one
-//! exception: if your work on PostgreSQL sends `COMMIT` itself and then loses its connection, that commit
-//! cannot be noticed. If the future of a write is dropped, its outcome is unknown.
+//! Every error of a write has the method `is_unknown`. If it returns `false`, nothing was written, with two
+//! exceptions. If your work on PostgreSQL sends `COMMIT` itself and then loses its connection, that commit
+//! cannot be noticed. And `redis::Fenced` cannot notice that a client of a Cluster has sent a write twice.
+//! If the future of a write is dropped, its outcome is unknown.
 //!
 //! # Resources
 //! Each kind of resource has its own module, and a feature of the same name.
@@ -101,6 +103,8 @@ pub mod object;
 pub mod postgres;
 #[cfg(feature = "redis")]
 pub mod redis;
+#[cfg(any(feature = "file", feature = "object", feature = "redis", feature = "sqlite"))]
+mod refusal;
 #[cfg(any(feature = "postgres", feature = "redis", feature = "sqlite"))]
 mod retirement;
 #[cfg(feature = "sqlite")]

@@ -36,6 +36,7 @@
 //!   [`FencedError::Unknown`].
 //!
 //! # What is not guaranteed
+//! * A former holder can write until its successor writes, or calls [`raise_mark`](Fenced::raise_mark).
 //! * Two objects cannot be written in one step. Write one object last, and let it list which other objects
 //!   are valid.
 //! * A service that does not check the condition atomically with the write is not detected.
@@ -57,14 +58,14 @@
 
 mod header;
 
-use crate::deadline::within;
+use crate::{deadline::within, refusal};
 use ::object_store::{
     Error as StoreError, GetOptions, GetRange, ObjectStore, ObjectStoreExt, PutMode, PutPayload,
     UpdateVersion, path::Path,
 };
 use bytes::Bytes;
 use header::{Header, WriteOutcome};
-use leasehold_core::{AttemptId, Fence, FencedError, Mark, Writer};
+use leasehold_core::{AttemptId, Fence, FencedError, Mark, Writer, fenced::compare};
 use std::sync::Arc;
 
 /// An object that is written under one lease. Clones are cheap.
@@ -80,7 +81,8 @@ pub struct Fenced {
 /// A version of the object, as stored.
 struct StoredObject {
     header: Header,
-    content: Bytes,
+    /// `None` if the object only has a mark.
+    content: Option<Bytes>,
     version: UpdateVersion,
 }
 
@@ -113,14 +115,27 @@ impl Fenced {
         Ok(Self { store, path, mark })
     }
 
-    /// Replaces the content.
+    /// Raises the mark to the writer's token, so that former holders can no longer change the object. Call
+    /// this before a term's first [`get`](Self::get). Call it again after a write that was dropped or is
+    /// `Unknown`, which has then taken effect or never will.
+    ///
+    /// It downloads and uploads the whole object. A missing one is created with only its first line. `get`
+    /// still returns `None` for that, but an empty content in releases up to 0.1.10.
+    ///
+    /// # Errors
+    /// Like [`Self::put`]. The call can be repeated.
+    pub async fn raise_mark(&self, writer: &impl Writer) -> Result<(), FencedError> {
+        self.write(writer, ReadScope::Whole, |content| content).await
+    }
+
+    /// Replaces the content. The upload may last for as long as the writer's term is trusted.
     ///
     /// # Errors
     /// Returns a [`FencedError`] if the writer is refused or a request fails. After `Unknown`, the write may
     /// have been applied.
     pub async fn put(&self, writer: &impl Writer, content: impl Into<Bytes>) -> Result<(), FencedError> {
         let content = content.into();
-        self.write(writer, ReadScope::Header, |_| content.clone()).await
+        self.write(writer, ReadScope::Header, |_| Some(content.clone())).await
     }
 
     /// Replaces the content with the result of `change`, which receives the current content, or `None` before
@@ -132,9 +147,9 @@ impl Fenced {
     pub async fn update(
         &self,
         writer: &impl Writer,
-        change: impl FnMut(Option<Bytes>) -> Bytes + Send,
+        mut change: impl FnMut(Option<Bytes>) -> Bytes + Send,
     ) -> Result<(), FencedError> {
-        self.write(writer, ReadScope::Whole, change).await
+        self.write(writer, ReadScope::Whole, |content| Some(change(content))).await
     }
 
     /// Returns the content; `None` before the first write.
@@ -143,7 +158,7 @@ impl Fenced {
     /// * [`FencedError::Failed`] if the request to the store fails.
     /// * [`FencedError::Unreadable`] if the object does not begin with a valid header for this mark.
     pub async fn get(&self) -> Result<Option<Bytes>, FencedError> {
-        Ok(self.read(ReadScope::Whole).await?.map(|object| object.content))
+        Ok(self.read(ReadScope::Whole).await?.and_then(|object| object.content))
     }
 
     /// Writes under the writer's token, and gives up when its lease can no longer be trusted.
@@ -151,10 +166,11 @@ impl Fenced {
         &self,
         writer: &impl Writer,
         scope: ReadScope,
-        change: impl FnMut(Option<Bytes>) -> Bytes + Send,
+        change: impl FnMut(Option<Bytes>) -> Option<Bytes> + Send,
     ) -> Result<(), FencedError> {
-        let (fence, trusted_for) = self.mark.present(writer)?;
-        within(trusted_for, self.write_with_fence(fence, scope, change)).await
+        let (fence, _) = self.mark.present(writer)?;
+        let result = within(writer, self.write_with_fence(fence, scope, change)).await;
+        refusal::report(writer, &self.mark, result)
     }
 
     /// Reads, compares and conditionally replaces the object, and starts again if another writer came first.
@@ -163,21 +179,25 @@ impl Fenced {
         &self,
         fence: Fence,
         scope: ReadScope,
-        mut change: impl FnMut(Option<Bytes>) -> Bytes + Send,
+        mut change: impl FnMut(Option<Bytes>) -> Option<Bytes> + Send,
     ) -> Result<(), FencedError> {
         // All retries use the same id, because a request that timed out may still arrive.
         let id = AttemptId::random();
         loop {
             let object = self.read(scope).await?;
             let highest = object.as_ref().map(|object| object.header.fence);
-            self.mark.admit(highest, fence)?;
+            compare(highest, fence)?;
 
             let (previous_header, content, mode) = match object {
-                Some(object) => (Some(object.header), Some(object.content), PutMode::Update(object.version)),
+                Some(object) => (Some(object.header), object.content, PutMode::Update(object.version)),
                 None => (None, None, PutMode::Create),
             };
-            let header = Header::new(&self.mark, fence, id, previous_header.as_ref());
-            let body = PutPayload::from_iter([header.line(), change(content)]);
+            let mut header = Header::new(&self.mark, fence, id, previous_header.as_ref());
+            let content = change(content);
+            if content.is_none() {
+                header.set_mark_only();
+            }
+            let body = PutPayload::from_iter([header.line(), content.unwrap_or_default()]);
             let Err(error) = self.store.put_opts(&self.path, body, mode.into()).await else { return Ok(()) };
 
             // Even a refused write may have been made: the refusal may be the answer to a retry.
@@ -215,6 +235,7 @@ impl Fenced {
         let body = response.bytes().await.map_err(FencedError::failed)?;
         let (header, content) = Header::parse(&body, &self.mark)
             .map_err(|problem| FencedError::unreadable(&self.mark, problem))?;
+        let content = if header.is_mark_only() { None } else { Some(content) };
         Ok(Some(StoredObject { header, content, version }))
     }
 }

@@ -1,19 +1,24 @@
 //! Fenced writes to Redis or Valkey. A single script checks the fencing token and performs the write.
 //!
-//! A *mark* is the highest fencing token that a resource has accepted for a lease; a [`Mark`] identifies one
-//! by resource and lease. The lease may be kept in any store.
+//! A term opens a [`Database`], and then reads and writes through an [`Opened`]. The lease may be in any store.
 //!
 //! ```no_run
-//! # async fn example(term: leasehold_core::Grant) -> Result<(), Box<dyn std::error::Error>> {
-//! use leasehold_fence::{Mark, redis::Fenced};
+//! # async fn example(node: leasehold::Node) -> Result<(), leasehold::BoxError> {
+//! use leasehold_fence::redis::Database;
 //!
-//! let connection = ::redis::Client::open("redis://127.0.0.1")?.get_multiplexed_async_connection().await?;
-//! let prices = Fenced::new(connection, Mark::new("prices", "price-feed")?);
-//! // This fails with `FencedError::Stale` if a later holder has written.
-//! prices.set(&term, "{prices}:all", "…").await?;
+//! let client = redis::Client::open("redis://127.0.0.1")?;
+//! let redis = Database::new(client.get_connection_manager().await?);
+//!
+//! let lock = node.lease("wallet/ada").acquire().await?;
+//! let wallets = lock.term().open("wallets", redis.clone()).await?;
+//! let balance: Option<u64> = wallets.get("{wallets}:ada").await?;
+//! wallets.set("{wallets}:ada", balance.unwrap_or(0) + 5).await?;
+//! lock.release().await?;
 //! # Ok(())
 //! # }
 //! ```
+//!
+//! [`Fenced`] is the lower level, which only compares the token of each write. Both use the same marks.
 //!
 //! # What is guaranteed
 //! A write under a lower fencing token than an accepted one changes nothing, whatever the writer's clock
@@ -26,16 +31,22 @@
 //! * Atomicity of your own scripts: if a script fails half-way, Redis does not roll it back.
 
 mod answer;
+mod database;
 mod error;
+mod keys;
+mod opened;
+mod requests;
 mod retire;
 mod script;
 
+pub use database::Database;
+pub use opened::Opened;
 pub use retire::retire;
 pub use script::FencedScript;
 
-use crate::deadline;
+use crate::{deadline, refusal};
 use ::redis::{Cmd, ToRedisArgs, Value, aio::ConnectionLike};
-use leasehold_core::{FencedError, Mark, ResourceName, Writer, fenced::MAX_JUMP};
+use leasehold_core::{FencedError, Mark, Writer, fenced::MAX_JUMP};
 use std::time::Duration;
 
 /// Data in Redis that is written under one lease.
@@ -44,7 +55,20 @@ use std::time::Duration;
 /// Each write sends one command, or two if the server has not cached the script. Cloning is as cheap as
 /// cloning the connection.
 ///
-/// See the [module documentation](self) for an example.
+/// A `ClusterConnection` sends a command again after an I/O error. The write may then be made twice, or be
+/// reported as refused although it was made. An opened [`Database`] prevents both.
+///
+/// # Examples
+/// ```no_run
+/// # async fn example(term: leasehold::Term, connection: redis::aio::ConnectionManager) -> Result<(), leasehold::BoxError> {
+/// use leasehold_fence::{Mark, redis::Fenced};
+///
+/// let prices = Fenced::new(connection, Mark::new("prices", term.name())?);
+/// // This fails with `FencedError::Stale` if a later holder has written.
+/// prices.set(&term, "{prices}:tea", 350).await?;
+/// # Ok(())
+/// # }
+/// ```
 #[derive(Debug, Clone)]
 pub struct Fenced<C> {
     connection: C,
@@ -58,7 +82,7 @@ impl<C: ConnectionLike + Clone + Send + Sync> Fenced<C> {
     /// in its keys, such as `{prices}:all` for the resource `prices`.
     #[must_use]
     pub fn new(connection: C, mark: Mark) -> Self {
-        let mark_key = floor_key(&mark.resource) + mark.lease.as_str();
+        let mark_key = keys::floors(&mark.resource) + mark.lease.as_str();
         Self { connection, mark, mark_key }
     }
 
@@ -72,8 +96,8 @@ impl<C: ConnectionLike + Clone + Send + Sync> Fenced<C> {
     /// Sets a string.
     ///
     /// # Errors
-    /// Returns a [`FencedError`] if the writer is refused, or if the request fails or times out. The timeout
-    /// is the time for which the writer's lease can still be trusted. A bare fencing token sets no timeout.
+    /// Returns a [`FencedError`] if the writer is refused, or if the request fails or times out. A request
+    /// may last for as long as the writer's term is trusted. A bare fencing token sets no timeout.
     /// In all methods, a key must be one value; a list is refused, and nothing is sent.
     pub async fn set(
         &self,
@@ -95,7 +119,7 @@ impl<C: ConnectionLike + Clone + Send + Sync> Fenced<C> {
         value: impl ToRedisArgs,
         ttl: Duration,
     ) -> Result<(), FencedError> {
-        let millis = u64::try_from(ttl.as_millis()).unwrap_or(u64::MAX).max(1);
+        let millis = script::expiry_millis(ttl);
         self.send_command(writer, "SET", key, |cmd| cmd.arg(value).arg("PX").arg(millis)).await.map(drop)
     }
 
@@ -212,23 +236,17 @@ impl<C: ConnectionLike + Clone + Send + Sync> Fenced<C> {
         keys: &[impl ToRedisArgs],
         add_args: impl FnOnce(&mut Cmd),
     ) -> Result<Value, FencedError> {
-        let (fence, trusted_for) = self.mark.present(&writer)?;
-        let mut call = script.begin(&self.mark_key, keys)?;
+        let (fence, _) = self.mark.present(&writer)?;
+        let mut call = script.plain.begin(&[&self.mark_key], keys)?;
         // The script refuses a token that is below the mark, or more than `MAX_JUMP` above it.
         call.arg(fence.get()).arg(MAX_JUMP);
         add_args(&mut call);
 
         let mut connection = self.connection.clone();
-        let request = async { script.send(&mut connection, call).await.map_err(error::map_request_error) };
-        let answer = deadline::within(trusted_for, request).await?;
-        answer::read(answer, fence, &self.mark, &self.mark_key, script.is_one_command())
+        let request =
+            async { script.plain.send(&mut connection, call).await.map_err(error::map_request_error) };
+        let answer = deadline::within(&writer, request).await?;
+        let result = answer::read(answer, fence, &self.mark, &self.mark_key, script.is_one_command());
+        refusal::report(&writer, &self.mark, result)
     }
-}
-
-/// Returns the key of a resource's floors, the highest tokens of its removed marks. It is also the prefix of
-/// the marks' default keys.
-///
-/// The resource is the hash tag. A closing brace would end the tag, so it is percent-encoded.
-fn floor_key(resource: &ResourceName) -> String {
-    format!("{{{}}}:fence:", resource.as_str().replace('%', "%25").replace('}', "%7D"))
 }

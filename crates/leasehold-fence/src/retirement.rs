@@ -37,7 +37,7 @@ const MIN_CLOCK_TOKEN: i64 = 1_000_000_000_000;
 /// # Choosing what to retire
 ///
 /// A careless selection affects only liveness, not safety. If the floor rises above the token of a current
-/// holder, that holder is refused, and continues after `Term::outranked`. So select by
+/// holder, that holder is refused, and continues in its next term. So select by
 /// [age](Self::older_than), or by a prefix that is never used again.
 ///
 /// A floor is never removed, and the first write under each name reads all floors. Use at most a few thousand

@@ -1,9 +1,10 @@
 //! Fenced writes to a SQLite database, which check the token in the same transaction, and [exactly-once
 //! effects](exactly_once) of scheduled jobs.
 //!
-//! A *mark* is the highest fencing token that a resource has accepted for a lease; a [`Mark`](crate::Mark)
-//! identifies one by resource and lease. A *term* is the time for which one holder has the lease, under one
-//! token.
+//! A term opens a [`Database`], and then reads and writes in [transactions](Opened::begin). The [crate's
+//! documentation](crate#examples) has an example.
+//!
+//! [`write()`] is the lower level, which only compares the token of each transaction. Both use the same marks.
 //!
 //! ```
 //! # fn main() -> Result<(), Box<dyn std::error::Error>> {
@@ -18,7 +19,7 @@
 //! # Ok(())
 //! # }
 //! ```
-//! rusqlite blocks its thread. In async code, use `Term::spawn_blocking`.
+//! That function blocks its thread. In async code, use `Term::spawn_blocking`.
 //!
 //! # What is guaranteed
 //! * No transaction commits under a lower fencing token than an earlier committed one. The marks are rows of
@@ -34,7 +35,9 @@
 
 mod marks;
 mod once;
+mod opened;
 mod work;
 
 pub use marks::{accept, retire, write};
 pub use once::{OnceError, SlotTransaction, exactly_once};
+pub use opened::{Database, Opened, Transaction};

@@ -628,6 +628,10 @@ impl Writer for Term {
         Some(self.name())
     }
 
+    fn live_grant(&self) -> Option<&Grant> {
+        Some(self.grant())
+    }
+
     fn is_shared(&self) -> bool {
         self.grant().is_shared()
     }

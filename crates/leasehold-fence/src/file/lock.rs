@@ -63,8 +63,9 @@ impl Lock {
     pub(super) fn check_writer(&self, writer: &impl Writer) -> Result<(), FencedError> {
         writer.present().map_err(FencedError::Lost)?;
         match self.write_deadline {
-            Some(deadline) => check_deadline(deadline),
-            None => Ok(()),
+            // A grant knows of renewals, so its own check suffices.
+            Some(deadline) if writer.live_grant().is_none() => check_deadline(deadline),
+            _ => Ok(()),
         }
     }
 }

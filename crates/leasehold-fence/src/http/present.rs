@@ -4,10 +4,10 @@
 //! A *term* is the time for which one holder has a lease, under one fencing token. To *present* a token is to
 //! send it with a write.
 
-use super::{HIGHEST, LEASE, OUTCOME, TOKEN, fence_headers};
+use super::{HIGHEST, LEASE, OUTCOME, TOKEN, fence_headers, group};
 use crate::deadline::within;
 use ::http::{HeaderMap, Request, StatusCode};
-use leasehold_core::{BoxFuture, FencedError, LeaseName, Lost, Stale, Writer};
+use leasehold_core::{BoxFuture, FencedError, LeaseName, Lost, Mark, Stale, Writer};
 use std::{
     error::Error,
     task::{Context, Poll},
@@ -21,7 +21,7 @@ type BoxError = Box<dyn Error + Send + Sync>;
 /// A client layer that adds a writer's fencing token to each request.
 ///
 /// A request times out when the writer's lease can no longer be trusted. The timeout does not cover reading
-/// the response body.
+/// the response body. The layer does not read the response, so pass that to [`check`].
 ///
 /// A request fails with an error of the inner client, or with a [`FencedError`]:
 /// * `Lost` or `OtherLease` means that nothing was sent.
@@ -78,9 +78,34 @@ pub fn headers(lease: &LeaseName, writer: &impl Writer) -> Result<(HeaderMap, Op
     Ok((headers, trusted_for))
 }
 
+/// Turns a refusal in a response into an error, and [reports](Writer::refused) it to `writer`. Call this once
+/// for each response. `mark` is the service's, and may name the writer's group.
+///
+/// `Ok` does not mean that the request has succeeded, so check its status as usual.
+///
+/// # Errors
+/// `Unknown` if the service has [stopped the handler](is_unknown), and otherwise `Stale` if it has refused
+/// the token.
+pub fn check(
+    mark: &Mark,
+    writer: &impl Writer,
+    status: StatusCode,
+    headers: &HeaderMap,
+) -> Result<(), FencedError> {
+    let refusal = stale(status, headers);
+    if let Some(stale) = refusal {
+        let lease = writer.issuer().unwrap_or(&mark.lease).clone();
+        writer.refused(&Mark { resource: mark.resource.clone(), lease }, stale);
+    }
+    if is_unknown(headers) {
+        return Err(FencedError::unknown("the service has stopped the request after its handler had begun"));
+    }
+    refusal.map_or(Ok(()), |stale| Err(stale.into()))
+}
+
 /// Returns `Some` if the response says that the fencing token was refused as stale.
 ///
-/// The service has then accepted the token of a later term. Pass the value to `Term::outranked`.
+/// The service has then accepted the token of a later term. Unlike [`check`], this reports nothing.
 #[must_use]
 pub fn stale(status: StatusCode, headers: &HeaderMap) -> Option<Stale> {
     let fence = |name| headers.get(name).and_then(|value| fence_headers::parse_token(value).ok());
@@ -102,8 +127,8 @@ pub fn is_unknown(headers: &HeaderMap) -> bool {
 }
 
 impl<W: Writer> PresentLayer<W> {
-    /// Creates a layer that sends the token of `writer`, which must hold `lease`. For a term, write
-    /// `PresentLayer::new(term.name().clone(), term.grant().clone())`.
+    /// Creates a layer that sends the token of `writer`, which must hold `lease`, or a shard of the group of
+    /// that name. For a term, write `PresentLayer::new(term.name().clone(), term.grant().clone())`.
     #[must_use]
     pub const fn new(lease: LeaseName, writer: W) -> Self {
         Self { lease, writer }
@@ -134,18 +159,19 @@ where
     }
 
     fn call(&mut self, mut request: Request<B>) -> Self::Future {
-        if !self.layer.writer.is_of(&self.layer.lease) {
-            let expected = self.layer.lease.clone();
+        let PresentLayer { lease, writer } = &self.layer;
+        if !writer.is_of(lease) && !writer.issuer().is_some_and(|issuer| group::contains(lease, issuer)) {
+            let expected = lease.clone();
             return Box::pin(async { Err(FencedError::OtherLease { expected }.into()) });
         }
 
-        let (token_headers, trusted_for) = match headers(&self.layer.lease, &self.layer.writer) {
-            Ok(parts) => parts,
+        let token_headers = match headers(lease, writer) {
+            Ok((token_headers, _)) => token_headers,
             Err(lost) => return Box::pin(async { Err(FencedError::Lost(lost).into()) }),
         };
 
         request.headers_mut().extend(token_headers);
         let response = self.inner.call(request);
-        Box::pin(async move { within(trusted_for, async { response.await.map_err(Into::into) }).await })
+        Box::pin(within(writer, async { response.await.map_err(Into::into) }))
     }
 }

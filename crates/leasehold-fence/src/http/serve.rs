@@ -5,7 +5,8 @@
 //! has ended.
 
 use super::{
-    InProcess, Marks, fence_headers, refusal::ErrorResponse, uncancellable::Uncancellable, upload::Upload,
+    InProcess, Marks, fence_headers, group, refusal::ErrorResponse, uncancellable::Uncancellable,
+    upload::Upload,
 };
 use ::http::{Request, Response, header::CONTENT_TYPE};
 use bytes::Bytes;
@@ -31,6 +32,10 @@ const MAX_ADMISSION_WAIT: Duration = Duration::from_secs(30);
 ///
 /// Handlers find the [`Fence`] in the extensions of their request. GET, HEAD, OPTIONS and TRACE need no
 /// token.
+///
+/// If the layer's mark names a group, the layer admits the tokens of its shards or partitions, and keeps a
+/// mark for each. The extensions of such a request also have that [`Mark`]. Shards do not shut each other
+/// out, nor a lease with the group's name, so the handler must change only the data of that shard.
 ///
 /// # Examples
 /// ```
@@ -101,19 +106,24 @@ impl FenceLayer {
         };
 
         let Mark { resource, lease: expected_lease } = &self.mark;
-        if lease != *expected_lease {
+        let is_shard = group::contains(expected_lease, &lease);
+        if lease != *expected_lease && !is_shard {
             return Err(ErrorResponse::bad_request(format!(
                 "{resource} is protected by lease {expected_lease}, but the token is from lease {lease}"
             )));
         }
 
-        let guard = timeout(MAX_ADMISSION_WAIT, self.marks.admit(&self.mark, fence)).await.map_err(|_| {
+        let mark = Mark { resource: resource.clone(), lease };
+        let guard = timeout(MAX_ADMISSION_WAIT, self.marks.admit(&mark, fence)).await.map_err(|_| {
             FencedError::failed(format!(
                 "fence {fence} was not accepted within {MAX_ADMISSION_WAIT:?}: a handler of {resource} under \
                  a lower fence is still running, or the store of the marks is slow"
             ))
         })??;
         request.extensions_mut().insert::<Fence>(fence);
+        if is_shard {
+            request.extensions_mut().insert::<Mark>(mark);
+        }
         Ok(Some((fence, guard)))
     }
 }

@@ -31,8 +31,7 @@ pub trait Storage: Send + Sync {
 #[cfg(feature = "object")]
 impl Storage for crate::object::Fenced {
     async fn take_over(&self, writer: &impl Writer) -> Result<Option<Vec<u8>>, FencedError> {
-        // Writing the same content back only raises the mark.
-        self.update(writer, Option::unwrap_or_default).await?;
+        self.raise_mark(writer).await?;
         Ok(self.get().await?.map(Into::into))
     }
 
@@ -44,20 +43,31 @@ impl Storage for crate::object::Fenced {
 #[cfg(feature = "file")]
 mod file {
     use super::{FencedError, Storage, Writer};
-    use crate::file::Fenced;
-    use leasehold_core::{Fence, Lost};
+    use crate::{file::Fenced, refusal};
+    use leasehold_core::{Fence, Grant, Lost, Mark, Stale};
     use std::time::Duration;
 
     /// The writer's fencing token and time limit, for use on another thread.
     struct DetachedWriter {
         fence: Fence,
         trusted_for: Option<Duration>,
+        grant: Option<Grant>,
     }
 
     impl Writer for DetachedWriter {
         fn present(&self) -> Result<(Fence, Option<Duration>), Lost> {
-            Ok((self.fence, self.trusted_for))
+            match &self.grant {
+                Some(grant) => grant.present(),
+                None => Ok((self.fence, self.trusted_for)),
+            }
         }
+
+        fn live_grant(&self) -> Option<&Grant> {
+            self.grant.as_ref()
+        }
+
+        // `run_blocking` tells the real writer.
+        fn refused(&self, _: &Mark, _: Stale) {}
     }
 
     /// Runs `write` on tokio's blocking pool, once earlier writes through `file` and its clones have
@@ -69,20 +79,21 @@ mod file {
     ) -> Result<T, FencedError> {
         let order_guard = file.write_order.clone().lock_owned().await;
         let (fence, trusted_for) = file.mark.present(writer)?;
-        let file = file.clone();
+        let detached = DetachedWriter { fence, trusted_for, grant: writer.live_grant().cloned() };
+        let own_file = file.clone();
         let task = move || {
             // The task owns the guard, so the next write waits for this one even if its caller is dropped.
             let _order_guard = order_guard;
-            write(file, DetachedWriter { fence, trusted_for })
+            write(own_file, detached)
         };
         let result = tokio::task::spawn_blocking(task).await;
-        result.unwrap_or_else(|join_error| Err(FencedError::unknown(join_error)))
+        refusal::report(writer, &file.mark, result.map_err(FencedError::unknown)?)
     }
 
     impl Storage for Fenced {
         async fn take_over(&self, writer: &impl Writer) -> Result<Option<Vec<u8>>, FencedError> {
             run_blocking(self, writer, |file, writer| {
-                // An empty append only raises the mark.
+                // An empty append raises the mark, and creates a missing file.
                 file.append(&writer, "")?;
                 file.read().map(Some)
             })

@@ -23,6 +23,10 @@ pub(super) struct Header {
     pub(super) fence: Fence,
     /// The ids of the latest writes, the newest first.
     writes: Vec<AttemptId>,
+    /// The id of a write that has stored no content. A flag would not do, because earlier releases keep this
+    /// field when they store some.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    mark_only: Option<AttemptId>,
     /// Fields that a newer release has written. They are preserved.
     #[serde(flatten)]
     unknown: Map<String, Value>,
@@ -47,7 +51,16 @@ impl Header {
         let earlier_ids = previous.map_or(&[][..], |previous| &previous.writes).iter().copied();
         let writes = std::iter::once(id).chain(earlier_ids).take(MAX_WRITE_IDS).collect();
         let unknown = previous.map(|previous| previous.unknown.clone()).unwrap_or_default();
-        Self { lease: mark.lease.clone(), fence, writes, unknown }
+        Self { lease: mark.lease.clone(), fence, writes, mark_only: None, unknown }
+    }
+
+    pub(super) fn set_mark_only(&mut self) {
+        self.mark_only = self.writes.first().copied();
+    }
+
+    /// Returns whether the object has no content yet, not even an empty one.
+    pub(super) fn is_mark_only(&self) -> bool {
+        self.mark_only.is_some_and(|id| self.writes.first() == Some(&id))
     }
 
     /// Serializes the header, with its final newline.

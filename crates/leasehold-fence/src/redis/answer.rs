@@ -4,7 +4,7 @@
 //! A *mark* is the highest fencing token that a resource has accepted for a lease; a [`Mark`] is its key. A
 //! *floor* replaces the marks that were removed.
 
-use super::error::ServerError;
+use super::{error::ServerError, keys};
 use ::redis::Value;
 use leasehold_core::{Fence, FencedError, Mark, Stale};
 
@@ -32,12 +32,12 @@ pub(super) fn read(
     let highest = || detail.parse().ok().and_then(|number| Fence::new(number).ok()).ok_or_else(unexpected);
     let server_error = ServerError::new(&detail);
     Err(match &*status {
-        "stale" => Stale { presented, highest: highest()? }.logged(&mark.resource).into(),
+        "stale" => Stale { presented, highest: highest()? }.into(),
         // The token is implausibly far above the mark.
         "stray" => FencedError::Stray { presented, highest: highest()? },
         "unreadable" => FencedError::unreadable(mark, format!("the value of key {key} is not a fence token")),
         "floor" => {
-            let floor_key = super::floor_key(&mark.resource);
+            let floor_key = keys::floors(&mark.resource);
             FencedError::unreadable(
                 mark,
                 format!("key {floor_key} does not contain the floors of retired marks"),
@@ -47,12 +47,26 @@ pub(super) fn read(
         "mark" if server_error.is_wrong_type() => {
             FencedError::unreadable(mark, format!("key {key} has another type of value"))
         }
-        "mark" => FencedError::failed(server_error),
+        "mark" | "record" => FencedError::failed(server_error),
+        "spent" => {
+            FencedError::unknown("the client has sent the write again, and only its first copy counts")
+        }
+        "lost" => FencedError::failed(format!(
+            "key {}{} no longer has the requests of this term, so only a new term can write: the server has \
+             lost data, or the mark was retired",
+            keys::requests_prefix(&mark.resource),
+            mark.lease.as_str()
+        )),
         // The write itself failed. Redis does not roll back what it had done until then.
         "work" if is_atomic => FencedError::failed(server_error),
         "work" => FencedError::unknown(server_error),
         _ => unexpected(),
     })
+}
+
+/// Returns whether the reply says that the write has passed all checks, and has then failed by itself.
+pub(super) fn is_error_of_work(reply: &Value) -> bool {
+    matches!(reply.as_sequence(), Some([Value::BulkString(status), ..]) if status == b"work")
 }
 
 fn into_text(value: Value) -> Option<String> {

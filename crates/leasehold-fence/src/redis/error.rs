@@ -18,48 +18,56 @@ pub(super) struct ServerError {
 /// later versions and Valkey.
 const DENIED_IN_SCRIPT: [&str; 2] = ["The user executing the script", "ACL failure in script"];
 const DENIED_ADVICE: &str = "; grant the user +eval +evalsha +get +set, the command of the write, and access \
-                             to the keys of the mark and of the data";
+                             to the keys of the mark and of the data; an opened resource also needs \
+                             +getrange +setbit, and the keys {RESOURCE}:requests:*";
 
-/// Errors that occur before there is a connection, so that nothing was sent.
-const NEVER_SENT: [ErrorKind; 7] = [
+/// Errors in the client's settings. Nothing was sent.
+const MISCONFIGURED: [ErrorKind; 4] = [
     ErrorKind::AuthenticationFailed,
-    ErrorKind::ClusterConnectionNotFound,
     ErrorKind::EmptySentinelList,
     ErrorKind::InvalidClientConfig,
-    ErrorKind::MasterNameNotFoundBySentinel,
-    ErrorKind::NoValidReplicasFoundBySentinel,
     ErrorKind::RESP3NotSupported,
 ];
 
-/// The prefixes of errors with which the server refuses a script before it runs. The last entry is an error
-/// of Envoy.
+/// Errors of a client that finds no server. Nothing was sent.
+const NO_SERVER: [ErrorKind; 3] = [
+    ErrorKind::ClusterConnectionNotFound,
+    ErrorKind::MasterNameNotFoundBySentinel,
+    ErrorKind::NoValidReplicasFoundBySentinel,
+];
+
+/// The prefixes of errors with which the server refuses a script before it runs, because of the request.
 ///
-/// Apart from these and [`DENIED_IN_SCRIPT`], an error reply leaves the outcome unknown, because proxies
-/// report their own failures in the same form, even after the script has run.
-const NEVER_RUN: [&str; 24] = [
+/// Apart from these, [`TRANSIENT`] and [`DENIED_IN_SCRIPT`], an error reply leaves the outcome unknown, because
+/// proxies report their own failures in the same form, even after the script has run.
+const NEVER_RUN: [&str; 10] = [
+    "CROSSSLOT ",
+    "DENIED ",
+    "NOAUTH ",
+    "NOPERM ",
+    "NOSCRIPT ",
+    "WRONGPASS ",
+    "WRONGTYPE ",
+    "ERR Error compiling script",
+    "ERR unknown command",
+    "ERR Number of keys",
+];
+
+/// Like [`NEVER_RUN`], but because of a state that may pass. The last entry is an error of Envoy.
+const TRANSIENT: [&str; 14] = [
     "ASK ",
     "BUSY ",
     "CLUSTERDOWN ",
-    "CROSSSLOT ",
-    "DENIED ",
     "LOADING ",
     "MASTERDOWN ",
     "MISCONF ",
     "MOVED ",
-    "NOAUTH ",
-    "NOPERM ",
     "NOREPLICAS ",
-    "NOSCRIPT ",
     "OOM ",
     "READONLY ",
     "REDIRECT ",
     "TRYAGAIN ",
-    "WRONGPASS ",
-    "WRONGTYPE ",
-    "ERR Error compiling script",
     "ERR max number of clients",
-    "ERR unknown command",
-    "ERR Number of keys",
     "no upstream host",
 ];
 
@@ -84,7 +92,13 @@ impl ServerError {
 
     /// Whether this error of a whole request proves that the script did not run.
     fn is_before_execution(&self) -> bool {
-        is_access_denied(&self.message) || NEVER_RUN.iter().any(|prefix| self.message.starts_with(prefix))
+        is_access_denied(&self.message)
+            || self.is_transient()
+            || NEVER_RUN.iter().any(|prefix| self.message.starts_with(prefix))
+    }
+
+    fn is_transient(&self) -> bool {
+        TRANSIENT.iter().any(|prefix| self.message.starts_with(prefix))
     }
 
     pub(super) fn is_wrong_type(&self) -> bool {
@@ -104,11 +118,35 @@ pub(super) fn map_request_error(error: RedisError) -> FencedError {
                 FencedError::unknown(server_error)
             }
         }
-        None if error.is_connection_refusal() || NEVER_SENT.contains(&error.kind()) => {
+        None if error.is_connection_refusal()
+            || MISCONFIGURED.contains(&error.kind())
+            || NO_SERVER.contains(&error.kind()) =>
+        {
             FencedError::failed(error)
         }
         None => FencedError::unknown(error),
     }
+}
+
+/// Turns a failure that may pass into `Unknown`, after which a term repeats a harmless step.
+pub(super) fn for_retry(error: FencedError) -> FencedError {
+    match error {
+        FencedError::Failed(cause) if is_transient(&*cause) => FencedError::Unknown(cause),
+        other => other,
+    }
+}
+
+fn is_transient(cause: &(dyn std::error::Error + 'static)) -> bool {
+    if let Some(error) = cause.downcast_ref::<ServerError>() {
+        return error.is_transient();
+    }
+    cause.downcast_ref::<RedisError>().is_some_and(|error| !MISCONFIGURED.contains(&error.kind()))
+}
+
+/// Returns whether a result of [`map_request_error`] says that the connection is closed.
+pub(super) fn is_connection_dropped(error: &FencedError) -> bool {
+    let FencedError::Unknown(cause) = error else { return false };
+    cause.downcast_ref::<RedisError>().is_some_and(RedisError::is_connection_dropped)
 }
 
 /// Returns the first word of an error message, which by convention is its code.

@@ -1,6 +1,7 @@
 -- One step of a scan that removes marks. It runs on the server of the floors, which in a Cluster also has the marks.
 --
--- KEYS: the floors, as lines `TOKEN PREFIX`. ARGV: the cursor, the pattern, the prefix, the lowest and the highest token.
+-- KEYS: the floors, as lines `TOKEN PREFIX`. ARGV: the cursor, the pattern, the prefix, the lowest and the highest token,
+-- and the prefix of the records of requests.
 -- Returns {the next cursor, how many marks were removed}.
 
 local step = redis.call('SCAN', ARGV[1], 'MATCH', ARGV[2], 'COUNT', 1000)
@@ -23,5 +24,9 @@ floors[#floors + 1] = string.format('%d ', reached) .. ARGV[3]
 -- The floor comes first, because a script that fails is not rolled back.
 redis.call('SET', KEYS[1], table.concat(floors, '\n'))
 local removed = 0
-for _, key in ipairs(old) do removed = removed + redis.call('DEL', key) end
+for _, key in ipairs(old) do
+  -- A user who opens no resources needs no right to this key.
+  redis.pcall('DEL', ARGV[6] .. string.sub(key, #KEYS[1] + 1))
+  removed = removed + redis.call('DEL', key)
+end
 return {step[1], removed}

@@ -3,7 +3,7 @@
 //! A *mark* is the highest fencing token that a resource has accepted for a lease. A *floor* is the highest
 //! of the removed marks with one prefix, and keeps refusing lower tokens in their place.
 
-use super::{error::map_request_error, floor_key};
+use super::{error::map_request_error, keys};
 use crate::Retirement;
 use ::redis::{FromRedisValue, Value, aio::ConnectionLike};
 use leasehold_core::{FencedError, ResourceName};
@@ -12,7 +12,8 @@ use leasehold_core::{FencedError, ResourceName};
 const INITIAL_CURSOR: &str = "0";
 
 /// Removes the selected marks of a resource, and returns how many. [`Retirement`] says how former holders
-/// stay refused.
+/// stay refused. What an opened [`Database`](super::Database) keeps beside a mark goes with it, and a term
+/// that still uses it ends at its next write.
 ///
 /// **Call this only when every program that writes under these leases uses release 0.1.4 or later**, and may
 /// read the key `{RESOURCE}:fence:`, which has the floors. In Redis the check is part of the writer's script,
@@ -29,7 +30,7 @@ pub async fn retire(
     resource: &ResourceName,
     marks: &Retirement,
 ) -> Result<u64, FencedError> {
-    let floors_key = floor_key(resource);
+    let floors_key = keys::floors(resource);
     let prefix = marks.prefix.as_str();
     let pattern = prefix_pattern(&format!("{floors_key}{prefix}"));
 
@@ -39,6 +40,7 @@ pub async fn retire(
         let mut step = redis::cmd("EVAL");
         step.arg(include_str!("retire.lua")).arg(1).arg(&floors_key);
         step.arg(&cursor).arg(&pattern).arg(prefix).arg(marks.min_token).arg(marks.max_token);
+        step.arg(keys::requests_prefix(resource));
         let answer = connection.req_packed_command(&step).await.and_then(Value::extract_error);
         let answer = answer.map_err(|error| match removed {
             0 => map_request_error(error),

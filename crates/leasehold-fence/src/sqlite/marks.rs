@@ -4,8 +4,8 @@
 //! *term* is the time for which one holder has the lease, under one token.
 
 use super::work::{self, ENDED_MESSAGE, Outcome};
-use crate::Retirement;
-use leasehold_core::{Fence, FencedError, Mark, Writer};
+use crate::{Retirement, refusal};
+use leasehold_core::{Fence, FencedError, Mark, Writer, fenced::compare};
 use rusqlite::{
     Connection, ErrorCode, OptionalExtension, Transaction, TransactionBehavior,
     ffi::SQLITE_CONSTRAINT_TRIGGER, types::Value,
@@ -23,7 +23,7 @@ struct ErrorWithAdvice {
 /// Begins a transaction, accepts the writer's fencing token, runs `work`, and commits. `Ok` means committed,
 /// as durably as the connection's `synchronous` setting allows.
 ///
-/// See the [crate's documentation](crate#examples) for an example.
+/// See the [module documentation](super) for an example.
 ///
 /// # Errors
 /// [`FencedError`]. The transaction was rolled back, unless the error is `Unknown`, in which case it may have
@@ -45,7 +45,7 @@ where
 
     match work::run(&tx, work).map_err(map_sqlite_error)? {
         Outcome::Open(Ok(output)) => {
-            commit(tx)?;
+            tx.commit().map_err(map_commit_error)?;
             Ok(output)
         }
         Outcome::Open(Err(error)) => Err(map_work_error(error.into())),
@@ -66,11 +66,9 @@ fn map_work_error(error: Box<dyn Error + Send + Sync>) -> FencedError {
     }
 }
 
-/// Commits, and reports a failure as `Unknown` if the commit may have taken effect.
-fn commit(tx: Transaction<'_>) -> Result<(), FencedError> {
-    tx.commit().map_err(|error| {
-        if work::is_unknown(&error) { FencedError::unknown(error) } else { map_sqlite_error(error) }
-    })
+/// Returns `Unknown` if the commit may have taken effect.
+pub(super) fn map_commit_error(error: rusqlite::Error) -> FencedError {
+    if work::is_unknown(&error) { FencedError::unknown(error) } else { map_sqlite_error(error) }
 }
 
 /// Removes the selected marks of all resources in one transaction, and returns how many were removed.
@@ -97,7 +95,8 @@ pub fn retire(db: &mut Connection, marks: &Retirement) -> Result<u64, FencedErro
     );
     tx.execute(&raise_floor, selection).map_err(map_sqlite_error)?;
     let removed = tx.execute(&format!("DELETE {SELECTED}"), selection).map_err(map_sqlite_error)?;
-    commit(tx).map(|()| removed as u64)
+    tx.commit().map_err(map_commit_error)?;
+    Ok(removed as u64)
 }
 
 /// Checks the writer's fencing token against the mark, and raises the mark if the token is higher.
@@ -127,6 +126,11 @@ pub fn retire(db: &mut Connection, marks: &Retirement) -> Result<u64, FencedErro
 /// [`FencedError`]. Unlike PostgreSQL, SQLite does not abort the transaction: roll it back.
 pub fn accept(tx: &Transaction<'_>, mark: &Mark, writer: impl Writer) -> Result<(), FencedError> {
     let (presented, _) = mark.present(&writer)?;
+    refusal::report(&writer, mark, raise(tx, mark, presented))
+}
+
+/// Does the work of [`accept`], and reports nothing. `tx` must be in a transaction.
+pub(super) fn raise(tx: &Connection, mark: &Mark, presented: Fence) -> Result<(), FencedError> {
     let resource = mark.resource.as_str();
     let lease = mark.lease.as_str();
 
@@ -140,7 +144,7 @@ pub fn accept(tx: &Transaction<'_>, mark: &Mark, writer: impl Writer) -> Result<
     let stored_mark =
         select.query_row((resource, lease), |row| row.get(0)).optional().map_err(map_sqlite_error)?;
     let highest = stored_mark.map(|stored_mark| parse_mark(mark, &stored_mark)).transpose()?;
-    mark.admit(highest, presented)?;
+    compare(highest, presented)?;
 
     // The mark is written even if it is unchanged, so that a transaction that began as a reader fails now if
     // it cannot write, not after its work.
@@ -151,14 +155,14 @@ pub fn accept(tx: &Transaction<'_>, mark: &Mark, writer: impl Writer) -> Result<
 
     // The trigger that `retire` installs refuses a token below the floor. Report that as stale.
     if error.sqlite_error().is_some_and(|error| error.extended_code.get() == SQLITE_CONSTRAINT_TRIGGER) {
-        mark.admit(read_floor(tx, lease), presented)?;
+        compare(read_floor(tx, lease), presented)?;
     }
     Err(map_sqlite_error(error))
 }
 
 /// Returns the floor of `lease`: the highest mark that was retired under any prefix of its name. Returns
 /// `None` if there is none, or if it cannot be read.
-fn read_floor(tx: &Transaction<'_>, lease: &str) -> Option<Fence> {
+fn read_floor(tx: &Connection, lease: &str) -> Option<Fence> {
     let sql =
         "SELECT max(fence) FROM main.leasehold_fence_floor WHERE substr(?1, 1, length(prefix)) = prefix";
     let floor: i64 = tx.query_row(sql, [lease], |row| row.get(0)).ok()?;
@@ -177,7 +181,7 @@ fn parse_mark(mark: &Mark, value: &Value) -> Result<Fence, FencedError> {
 }
 
 /// Wraps an error as [`FencedError::Failed`], with advice if the database is locked.
-fn map_sqlite_error(source: rusqlite::Error) -> FencedError {
+pub(super) fn map_sqlite_error(source: rusqlite::Error) -> FencedError {
     let advice = match source.sqlite_error_code() {
         Some(ErrorCode::DatabaseBusy | ErrorCode::DatabaseLocked) => {
             "; another connection is writing: try again, raise `busy_timeout`, and start with \

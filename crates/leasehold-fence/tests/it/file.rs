@@ -206,3 +206,15 @@ fn extended_a_bare_fence_does_not_wait_forever_for_a_paused_writer() {
     let late = fenced(dir.path()).append(&fence(3), "new").unwrap_err();
     assert!(!late.is_unknown() && late.to_string().contains("ledger.lock for 30s"), "{late}");
 }
+
+#[test]
+fn raising_the_mark_changes_no_content() {
+    let dir = tempfile::tempdir().unwrap();
+    let ledger = fenced(dir.path());
+    ledger.raise_mark(&fence(2)).unwrap();
+    assert!(!dir.path().join("ledger").exists());
+    ledger.append(&fence(2), "kept").unwrap();
+    ledger.raise_mark(&fence(3)).unwrap();
+    assert!(matches!(ledger.append(&fence(2), "late"), Err(FencedError::Stale(_))));
+    assert_eq!(ledger.read().unwrap(), b"kept");
+}

@@ -204,3 +204,38 @@ async fn a_client_sends_nothing_after_its_term_and_waits_no_longer_than_it_lasts
     assert!(matches!(send(term.grant().clone()).await, FencedError::Lost(_)));
     assert_eq!(*sent.lock().unwrap(), ["7"], "its own token, and nothing after its term");
 }
+
+#[tokio::test]
+async fn a_layer_that_names_a_group_keeps_a_mark_for_each_shard() {
+    let app = Router::new().fallback(async |Extension(mark): Extension<Mark>| mark.lease.as_str().to_owned());
+    let url = serve(app.layer(FenceLayer::new(Mark::new("prices", "feed").unwrap()))).await;
+    for (lease, token, status) in [
+        ("feed/shard/0", "9", 200),
+        ("feed/shard/1", "2", 200),
+        ("feed/partition/eu", "1", 200),
+        ("feed/shard/0", "8", 409),
+        ("feed/shard/00", "8", 400),
+        ("feeds/shard/0", "9", 400),
+        ("feed/members", "9", 400),
+    ] {
+        let response = put(&url, &[("fence-lease", lease), ("fence-token", token)]).await;
+        assert_eq!(response.status(), status, "{lease}");
+        assert_eq!(response.text().await.unwrap() == lease, status == 200);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_renewal_prolongs_the_request_of_a_shard() {
+    let term = term(&Mark::new("prices", "price feed/shard/3").unwrap(), fence(7), Duration::from_secs(9));
+    let renewer = term.clone();
+    let slow = service_fn(move |_: Request<()>| {
+        let renewer = renewer.clone();
+        async move {
+            renewer.extend(renewer.trusted_until().after(Duration::from_secs(9)));
+            tokio::time::sleep(Duration::from_secs(12)).await;
+            steps::ok("answer")
+        }
+    });
+    let client = PresentLayer::new(lease(), term.grant()).layer(slow);
+    assert_eq!(client.oneshot(Request::new(())).await.unwrap(), "answer");
+}

@@ -20,6 +20,8 @@ macro_rules! under_trouble {
 mod file;
 #[cfg(all(feature = "file", feature = "idempotent", feature = "object"))]
 mod formats;
+#[cfg(any(feature = "redis", feature = "sqlite"))]
+mod holder;
 #[cfg(feature = "http")]
 mod http;
 #[cfg(all(feature = "file", feature = "idempotent", feature = "object"))]
@@ -40,6 +42,15 @@ mod paused;
 mod postgres;
 #[cfg(feature = "redis")]
 mod redis;
+#[cfg(all(
+    feature = "file",
+    feature = "http",
+    feature = "idempotent",
+    feature = "object",
+    feature = "redis",
+    feature = "sqlite"
+))]
+mod refusals;
 #[cfg(all(feature = "postgres", feature = "redis", feature = "sqlite"))]
 mod retire;
 #[cfg(all(feature = "postgres", feature = "redis", feature = "sqlite"))]

@@ -5,7 +5,7 @@ mod contract;
 use crate::fence;
 use bytes::Bytes;
 use http_body_util::BodyExt;
-use leasehold_core::{BoxFuture, FencedError, Mark, Writer};
+use leasehold_core::{BoxFuture, FencedError, Mark, MemoryStore, TokioClock, Writer};
 use leasehold_fence::object::Fenced;
 use leasehold_testkit::{fenced::term, s3::S3, steps::within};
 use object_store::{
@@ -18,6 +18,7 @@ use object_store::{
     local::LocalFileSystem,
     memory::InMemory,
     path::Path,
+    throttle::{ThrottleConfig, ThrottledStore},
 };
 use std::{
     sync::{Arc, Mutex},
@@ -277,4 +278,50 @@ async fn an_object_without_a_readable_mark_is_left_alone() {
     let other = under(&store, "another").await.unwrap().put(&fence(9), "new").await.unwrap_err();
     assert!(other.to_string().contains("it belongs to lease compaction"), "{other}");
     assert_eq!(object.get().await.unwrap().unwrap(), "kept");
+}
+
+#[tokio::test]
+async fn raising_the_mark_changes_no_content() {
+    let store: Arc<dyn ObjectStore> = Arc::new(InMemory::new());
+    let object = open(&store).await;
+    for token in [1, 2] {
+        object.raise_mark(&fence(token)).await.unwrap();
+        assert_eq!(object.get().await.unwrap(), None);
+    }
+    for (token, content) in [(2, String::new()), (3, "long".repeat(1_000))] {
+        object.put(&fence(token), content.clone()).await.unwrap();
+        object.raise_mark(&fence(token + 1)).await.unwrap();
+        assert!(matches!(object.put(&fence(token), "late").await, Err(FencedError::Stale(_))));
+        assert_eq!(object.get().await.unwrap().unwrap(), content);
+    }
+}
+
+#[tokio::test]
+async fn content_that_an_earlier_release_adds_to_a_bare_mark_is_read() {
+    let store: Arc<dyn ObjectStore> = Arc::new(InMemory::new());
+    let object = open(&store).await;
+    object.raise_mark(&fence(1)).await.unwrap();
+    // Such a release adds the id of its write, and keeps the fields that it does not know.
+    let path = Path::from("tables/manifest");
+    let stored = store.get(&path).await.unwrap().bytes().await.unwrap();
+    let mut header: serde_json::Value = serde_json::from_slice(&stored).unwrap();
+    header["writes"]
+        .as_array_mut()
+        .unwrap()
+        .insert(0, serde_json::json!(leasehold_core::AttemptId::random()));
+    store.put(&path, format!("{header}\ncontent").into()).await.unwrap();
+    assert_eq!(object.get().await.unwrap().unwrap(), "content");
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_upload_may_outlast_the_ttl_of_a_term_that_is_renewed() {
+    let config = ThrottleConfig { wait_put_per_call: Duration::from_secs(60), ..ThrottleConfig::default() };
+    let store: Arc<dyn ObjectStore> = Arc::new(ThrottledStore::new(InMemory::new(), config));
+    let object = open(&store).await;
+    let clock = Arc::new(TokioClock::new());
+    let leases = Arc::new(MemoryStore::new(clock.clone()));
+    let node = leasehold::Node::builder(leases).clock(clock).start().await.unwrap();
+    let guard = node.lease("compaction").ttl(Duration::from_secs(10)).acquire().await.unwrap();
+    object.put(guard.term(), "slow").await.unwrap();
+    assert_eq!(object.get().await.unwrap().unwrap(), "slow");
 }

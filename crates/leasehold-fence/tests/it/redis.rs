@@ -1,6 +1,7 @@
 //! Data in Redis behind a fence.
 
 mod contract;
+mod opened;
 
 use crate::fence;
 use leasehold_core::{FencedError, Mark, Stale};

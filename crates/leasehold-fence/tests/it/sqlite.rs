@@ -2,3 +2,4 @@
 
 mod fenced;
 mod once;
+mod opened;

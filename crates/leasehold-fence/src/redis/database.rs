@@ -1,0 +1,66 @@
+//! Redis as a resource that a term opens.
+
+use super::{
+    Opened,
+    error::{for_retry, map_request_error},
+    requests::{Requests, Step},
+};
+use ::redis::{Value, aio::ConnectionLike};
+use leasehold_core::{
+    FencedError,
+    resource::{Access, Resource},
+};
+use std::fmt;
+
+/// A Redis or Valkey database that terms open with `Term::open`, which returns an [`Opened`]. Cloning is as
+/// cheap as cloning the connection.
+///
+/// See the [module documentation](super) for an example.
+///
+/// # Keys and rights
+/// The mark is the one that [`Fenced`](super::Fenced) uses, at `{RESOURCE}:fence:LEASE`. The key
+/// `{RESOURCE}:requests:LEASE` records which writes of the latest term have run, in 65 bytes to 17 kB. If the
+/// server loses it, that term ends at its next write. [`retire`](super::retire()) removes both keys.
+///
+/// The user needs `+eval +evalsha +get +set +getrange +setbit`, the commands of its writes, and access to
+/// these keys and to those of the data.
+#[derive(Clone)]
+pub struct Database<C> {
+    connection: C,
+}
+
+impl<C: ConnectionLike + Clone + Send + Sync + 'static> Database<C> {
+    /// Uses your connection, which should reconnect by itself, as a `ConnectionManager` and a
+    /// `ClusterConnection` do. Once a `MultiplexedConnection` is broken, each term fails to use it.
+    ///
+    /// The connection's timeouts apply, and a write that exceeds them is `Unknown`.
+    #[must_use]
+    pub fn new(connection: C) -> Self {
+        Self { connection }
+    }
+}
+
+impl<C: ConnectionLike + Clone + Send + Sync + 'static> Resource for Database<C> {
+    type Handle = Opened<C>;
+
+    async fn open(&self, access: Access) -> Result<Opened<C>, FencedError> {
+        let requests = Requests::new(self.connection.clone(), access);
+        requests.update_record(Step::Open, 0).await?;
+        Ok(Opened::new(requests))
+    }
+
+    async fn settle(&self, access: &Access, request: u64) -> Result<(), FencedError> {
+        Requests::new(self.connection.clone(), access.clone()).update_record(Step::Settle, request).await
+    }
+
+    async fn probe(&self) -> Result<(), FencedError> {
+        let reply = self.connection.clone().req_packed_command(&redis::cmd("PING")).await;
+        reply.and_then(Value::extract_error).map(drop).map_err(|error| for_retry(map_request_error(error)))
+    }
+}
+
+impl<C> fmt::Debug for Database<C> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Database").finish_non_exhaustive()
+    }
+}

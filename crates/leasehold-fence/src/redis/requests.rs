@@ -1,0 +1,151 @@
+//! Sends the numbered requests of an opened resource to `requests.lua`.
+//!
+//! A client may send a command again by itself, as that of a Cluster does after an I/O error. So a reply only
+//! tells what the last copy did, and the server has to remember the others.
+
+use super::{
+    answer,
+    error::{for_retry, is_connection_dropped, map_request_error},
+    keys,
+    script::{FencedScript, one_command},
+};
+use ::redis::{
+    Cmd, ToRedisArgs, Value,
+    aio::{ConnectionLike, MultiplexedConnection},
+};
+use leasehold_core::{FencedError, Writer, fenced::MAX_JUMP, resource::Access};
+use std::any::TypeId;
+
+/// The steps of `requests.lua`.
+#[derive(Clone, Copy)]
+pub(super) enum Step {
+    Open,
+    Read,
+    Write,
+    Settle,
+    Cancel,
+}
+
+impl Step {
+    const fn as_str(self) -> &'static str {
+        match self {
+            Self::Open => "open",
+            Self::Read => "read",
+            Self::Write => "write",
+            Self::Settle => "settle",
+            Self::Cancel => "cancel",
+        }
+    }
+}
+
+/// One term's requests to one resource.
+#[derive(Clone)]
+pub(super) struct Requests<C> {
+    connection: C,
+    pub(super) access: Access,
+    mark_key: String,
+    record_key: String,
+    /// The token alone would not do, because a store that has lost its counter issues it again.
+    term_id: String,
+}
+
+impl<C: ConnectionLike + Clone + Send + Sync + 'static> Requests<C> {
+    pub(super) fn new(connection: C, access: Access) -> Self {
+        let mark = access.mark();
+        let attempt = access.live_grant().map(|grant| grant.claim().attempt.to_string());
+        Self {
+            connection,
+            mark_key: keys::floors(&mark.resource) + mark.lease.as_str(),
+            record_key: keys::requests_prefix(&mark.resource) + mark.lease.as_str(),
+            term_id: format!("{} {}", access.fence(), attempt.unwrap_or_default()),
+            access,
+        }
+    }
+
+    /// Makes one attempt at a step that leaves the user's data alone.
+    pub(super) async fn update_record(&self, step: Step, number: u64) -> Result<(), FencedError> {
+        let no_keys: [&str; 0] = [];
+        let call = self.begin(one_command(), &no_keys, step, number)?;
+        self.attempt(call).await.map(drop)
+    }
+
+    /// Reads a string once earlier writes are settled, and waits out an outage.
+    pub(super) async fn get(&self, key: impl ToRedisArgs) -> Result<Value, FencedError> {
+        let mut call = self.begin(one_command(), &[key], Step::Read, 0)?;
+        call.arg("GET");
+        self.access.request().await?;
+        self.access.retry(|| self.attempt(call.clone())).await
+    }
+
+    /// Runs `script` at most once.
+    pub(super) async fn write(
+        &self,
+        script: &FencedScript,
+        keys: &[impl ToRedisArgs],
+        args: &[impl ToRedisArgs],
+    ) -> Result<Value, FencedError> {
+        let request = self.access.request().await?;
+        let number = request.number();
+        let mut call = self.begin(script, keys, Step::Write, number)?;
+        for arg in args {
+            call.arg(arg);
+        }
+        request.send(self.send_write(script, call, number)).await
+    }
+
+    async fn send_write(&self, script: &FencedScript, call: Cmd, number: u64) -> Result<Value, FencedError> {
+        let reply = self.send(script, call).await;
+        let has_run = reply.as_ref().is_ok_and(answer::is_error_of_work);
+        match reply.and_then(|reply| self.read_reply(script, reply)) {
+            Err(error) if !has_run && !error.is_unknown() => Err(self.confirm_refusal(error, number).await),
+            result => result,
+        }
+    }
+
+    /// Returns `refusal` if no other copy of the write has run, or can run. Otherwise the outcome is unknown.
+    async fn confirm_refusal(&self, refusal: FencedError, number: u64) -> FencedError {
+        if self.update_record(Step::Cancel, number).await.is_ok() {
+            return refusal;
+        }
+        match refusal {
+            FencedError::Stale(stale) => {
+                self.access.refused(self.access.mark(), stale);
+                FencedError::unknown(stale.to_string())
+            }
+            FencedError::Failed(cause) => FencedError::Unknown(cause),
+            _ => FencedError::unknown(format!("the mark at {} has changed unexpectedly", self.mark_key)),
+        }
+    }
+
+    /// Sends a step that may be repeated. The error is `Unknown` if that is worthwhile.
+    async fn attempt(&self, call: Cmd) -> Result<Value, FencedError> {
+        let never_reconnects = TypeId::of::<C>() == TypeId::of::<MultiplexedConnection>();
+        match self.send(one_command(), call).await {
+            Err(error) if never_reconnects && is_connection_dropped(&error) => Err(FencedError::failed(
+                "the connection to Redis is broken, and a MultiplexedConnection never reconnects: use a \
+                 ConnectionManager",
+            )),
+            reply => reply.and_then(|reply| self.read_reply(one_command(), reply)).map_err(for_retry),
+        }
+    }
+
+    fn begin(
+        &self,
+        script: &FencedScript,
+        keys: &[impl ToRedisArgs],
+        step: Step,
+        number: u64,
+    ) -> Result<Cmd, FencedError> {
+        let mut call = script.numbered.begin(&[&self.mark_key, &self.record_key], keys)?;
+        call.arg(self.access.fence().get()).arg(MAX_JUMP).arg(step.as_str()).arg(&self.term_id).arg(number);
+        Ok(call)
+    }
+
+    async fn send(&self, script: &FencedScript, call: Cmd) -> Result<Value, FencedError> {
+        script.numbered.send(&mut self.connection.clone(), call).await.map_err(map_request_error)
+    }
+
+    fn read_reply(&self, script: &FencedScript, reply: Value) -> Result<Value, FencedError> {
+        answer::read(reply, self.access.fence(), self.access.mark(), &self.mark_key, script.is_one_command())
+    }
+}
