@@ -49,7 +49,9 @@ impl Isolation {
 /// Builds the statements of one term for one mark.
 pub(crate) struct Statements {
     access: Access,
-    /// The call that accepts the token.
+    /// The call that accepts the token, and waits for former holders with the rights of this role.
+    raise: String,
+    /// The same for a mark that is raised already. It saves the server two calls of functions.
     accept: String,
     /// The longest time for which the lease was seen trusted. The time that is left now would be too short a
     /// limit just before a late renewal.
@@ -60,9 +62,15 @@ impl Statements {
     pub(crate) fn new(quoted_schema: &str, access: Access) -> Self {
         let resource = quote_literal(access.mark().resource.as_str());
         let lease = quote_literal(access.mark().lease.as_str());
-        let accept =
-            format!("{quoted_schema}.fenced({resource}::pg_catalog.varchar, {lease}, {})", access.fence());
-        Self { access, accept, idle_millis: AtomicI32::new(MIN_IDLE_MILLIS) }
+        let fence = access.fence();
+        let call =
+            |overload| format!("{quoted_schema}.fenced({resource}::pg_catalog.{overload}, {lease}, {fence})");
+        Self {
+            access,
+            raise: call("varchar"),
+            accept: call("text"),
+            idle_millis: AtomicI32::new(MIN_IDLE_MILLIS),
+        }
     }
 
     pub(crate) const fn access(&self) -> &Access {
@@ -106,7 +114,7 @@ impl Statements {
              {first} SET LOCAL lock_timeout = '1s'; {CHECK_PRIMARY}, pg_advisory_xact_lock({}); \
              SET LOCAL lock_timeout = '15s'; SELECT {}; BEGIN; COMMIT",
             self.lock_key(request),
-            self.accept
+            self.raise
         )
     }
 
@@ -120,9 +128,8 @@ impl Statements {
             "SET TRANSACTION ISOLATION LEVEL {}; {CHECK_PRIMARY}, {}, pg_catalog.pg_advisory_xact_lock({}), \
              CASE WHEN pg_catalog.texteq({OWN_LIMIT}, '0') \
                OR pg_catalog.interval_gt({OWN_LIMIT}::interval, '{idle_millis} ms') \
-             THEN pg_catalog.set_config('idle_in_transaction_session_timeout', '{idle_millis}', true) END, \
-             pg_catalog.set_config('leasehold.fence', '{fence}', true), \
-             pg_catalog.set_config('leasehold.issued', {issued}, true); BEGIN; {SAVEPOINT}",
+             THEN pg_catalog.set_config('idle_in_transaction_session_timeout', '{idle_millis}', true) END; \
+             SET LOCAL leasehold.fence = '{fence}'; SET LOCAL leasehold.issued = {issued}; BEGIN; {SAVEPOINT}",
             isolation.as_sql(),
             self.accept,
             self.lock_key(request),

@@ -2,7 +2,7 @@
 
 use super::{
     clients::Db,
-    stage::{RECORDS, Stage, acquire, url},
+    stage::{LEASE, RECORDS, Stage, acquire, url},
 };
 use crate::postgres::support::{Adapter, within};
 use leasehold::FencedError;
@@ -23,6 +23,7 @@ async fn every_case_holds(adapter: Adapter) {
         a_dropped_begin_leaves_no_transaction_in_the_pool(stage().await),
         a_serialization_failure_is_a_certain_failure(stage().await),
         the_idle_limit_is_about_the_ttl_unless_the_session_has_a_lower_one(stage().await),
+        a_table_that_is_guarded_for_one_lease_gets_the_token(stage().await),
         a_fence_costs_at_most_one_round_trip(stage().await),
         a_busy_pool_is_no_outage(stage().await),
         a_mistake_in_the_setup_fails_with_its_remedy(stage().await),
@@ -92,7 +93,20 @@ async fn the_idle_limit_is_about_the_ttl_unless_the_session_has_a_lower_one(stag
         let (_guard, ledger) = stage.open(&stage.pool(1)).await;
         let limit: u32 = ledger.begin().await.unwrap().sql(LIMIT).await.unwrap().parse().unwrap();
         assert!(seconds.contains(&limit), "{own}: {limit}");
+        let exact = async || {
+            ledger.begin().await.unwrap().sql("SHOW idle_in_transaction_session_timeout").await.unwrap()
+        };
+        assert_eq!(exact().await, exact().await, "the limit does not shrink as the deadline nears");
     }
+}
+
+async fn a_table_that_is_guarded_for_one_lease_gets_the_token(stage: Stage<'_>) {
+    stage.server.sql(&format!("SELECT leasehold.guard_table('invoice', 'invoices', $a${LEASE}$a$)"));
+    let (_guard, ledger) = stage.open(&stage.pool(1)).await;
+    let mut tx = ledger.begin().await.unwrap();
+    tx.sql("INSERT INTO invoice VALUES (1)").await.unwrap();
+    tx.commit().await.unwrap();
+    assert_eq!(stage.server.sql("SELECT count(*) FROM invoice"), "1");
 }
 
 async fn a_fence_costs_at_most_one_round_trip(stage: Stage<'_>) {
