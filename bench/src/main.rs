@@ -10,6 +10,7 @@
 //! | `check` | a grant's check, beside one reading of the clock |
 //! | `fenced` | a write to a fenced actor, beside a bare ractor call |
 //! | `fences` | a write behind a fence on SQLite, Redis, PostgreSQL and in a service, beside the same write without one |
+//! | `opened` | transactions of 64 shards on an opened PostgreSQL, 1 ms away, beside unfenced ones |
 //! | `takeover` | how long nobody leads, beside polling and the elections of etcd |
 //! | `holds` | short and contended holds, and semaphores, beside rslock and advisory locks; `round-trips` does so through a relay |
 //! | `contention` | up to a hundred nodes that want one name, beside `SET NX`, advisory locks and etcd's lock |
@@ -97,7 +98,7 @@ const TOPICS: [(&str, &[&str]); 21] = [
     ("Many readers", &["sharers-readers"]),
     ("Limits of a shared lease", &["sharers-limits"]),
     ("Shards", &["shards", "shards-idle"]),
-    ("Checks and fenced writes", &["check", "fenced", "fences"]),
+    ("Checks and fenced writes", &["check", "fenced", "fences", "opened"]),
     ("Metrics", &["telemetry"]),
     ("Store calls", &["pairs", "postgres", "renewals", "idle", "waiters"]),
     ("Many leases", &["scale", "schedules"]),
@@ -167,6 +168,7 @@ fn measure(parts: &[&str]) -> anyhow::Result<Table> {
             "bytes" => entities::bytes::run(&mut table)?,
             "check" => check::run(&mut table),
             "fenced" => fenced::run(&mut table)?,
+            "opened" => fences::opened::run(&mut table)?,
             "fences" => fences::run(&mut table)?,
             "scale" => scale::run(&mut table, "sqlite", 100_000)?,
             "schedules" => schedules::run(&mut table)?,

@@ -2,6 +2,9 @@
 
 #![allow(clippy::unwrap_used, reason = "a test panics by design, in its helpers too")]
 
+#[path = "examples/ledger.rs"]
+mod ledger;
+
 use leasehold_testkit::{
     collector::Collector,
     postgres::Postgres,
