@@ -30,7 +30,8 @@ pub use sharding::Sharding;
 pub use sharing::Sharing;
 pub use ui::{TraceUrl, Ui};
 pub use verbs::{
-    Cron, Doctor, Elect, Fence, FenceCheck, Handoff, List, Pause, Prune, Release, Resume, Run, Slot, Verb,
+    Cron, Doctor, Elect, Fence, FenceCheck, FenceRaise, Handoff, List, Pause, Prune, Release, Resume, Run,
+    Slot, Verb,
 };
 pub use waiting::{Losing, Waiting};
 

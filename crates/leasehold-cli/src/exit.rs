@@ -172,6 +172,15 @@ Exit status:
   126  the command cannot be executed
   127  the command was not found";
 
+/// The "Exit status" help section for `fence raise`.
+pub(crate) const FENCE_RAISE_HELP: &str = "\
+Exit status:
+    0  all later tokens are higher
+   64  wrong usage, or the token is implausibly high
+   69  the store could not be reached; the command can be repeated
+   70  internal error
+   75  a lease is held under a lower token, and was not raised";
+
 /// The "Exit status" help section for `handoff`.
 pub(crate) const HANDOFF_HELP: &str = "\
 Exit status:

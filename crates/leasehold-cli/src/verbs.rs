@@ -15,6 +15,7 @@ mod pages;
 mod pause;
 mod progress;
 mod prune;
+mod raise;
 mod release;
 mod resume_shards;
 mod run;
@@ -59,6 +60,7 @@ pub(crate) async fn perform(cli: Cli, telemetry: &Observed) -> Exit {
         Verb::Prune(prune) => prune::prune(prune, cli.common).await,
         Verb::Release(release) => release::release(release, cli.common).await,
         Verb::Fence(Fence::Check(check)) => fence::check(check, cli.common).await,
+        Verb::Fence(Fence::Raise(raise)) => raise::raise(raise, cli.common).await,
         Verb::Entity(entity) => entity::entity(entity, cli.common).await,
         Verb::Doctor(doctor) => doctor::doctor(doctor, cli.common).await,
         Verb::Completions { shell } => Ok(pages::completions(shell)),
@@ -74,6 +76,7 @@ pub(crate) const fn writes_in_steps(verb: &Verb) -> bool {
         Verb::Entity(entity) => entity::writes_in_steps(&entity.verb),
         Verb::Prune(prune) => !prune.dry_run,
         Verb::Doctor(doctor) => doctor.migrate,
+        Verb::Fence(Fence::Raise(_)) => true,
         _ => false,
     }
 }

@@ -16,6 +16,8 @@ mod change;
 mod sharing;
 mod text;
 
+#[doc(hidden)]
+pub use change::Raised;
 pub use change::{Decision, Next};
 pub(crate) use sharing::ChangeTime;
 

@@ -106,7 +106,7 @@ pub enum Verb {
     /// --retired.
     #[command(after_help = exit::CHANGE_HELP)]
     Prune(Prune),
-    /// Check a fencing token before a script writes.
+    /// Check a fencing token before a script writes, or raise the tokens of a lease.
     #[command(subcommand)]
     Fence(Fence),
     /// Show entities and their histories, find and repair stuck work, send messages, erase entities, and reset checkpoints.
@@ -186,7 +186,8 @@ impl Verb {
             Self::Slot(_) => Some("leasehold slot"),
             Self::Handoff(_) => Some("leasehold handoff"),
             Self::Release(_) => Some("leasehold release"),
-            Self::Fence(_) => Some("leasehold fence check"),
+            Self::Fence(Fence::Check(_)) => Some("leasehold fence check"),
+            Self::Fence(Fence::Raise(_)) => Some("leasehold fence raise"),
             _ => None,
         }
     }
@@ -387,6 +388,30 @@ pub enum Fence {
     /// With a command, other writers are kept out while it runs. The sharers of one term pass together.
     #[command(after_help = exit::FENCE_CHECK_HELP)]
     Check(FenceCheck),
+    /// Make all later tokens of a lease higher than TOKEN, as after a move to another store.
+    ///
+    /// A free lease keeps its note, and the record of how its last term ended. A token is never lowered, so you can repeat
+    /// the command, but cannot undo it. A jump of 2^43 or more is refused. A missing SQLite file is created.
+    #[command(after_help = exit::FENCE_RAISE_HELP)]
+    Raise(FenceRaise),
+}
+
+/// `fence raise`
+#[derive(Debug, Args)]
+pub struct FenceRaise {
+    /// The lease, or a group or semaphore that the store knows.
+    #[arg(value_name = "NAME", value_parser = |name: &str| LeaseName::from_stored(name))]
+    pub name: LeaseName,
+    /// The highest token that the old store has issued, or that a resource has accepted.
+    #[arg(value_name = "TOKEN", value_parser = parse_token)]
+    pub token: leasehold::Fence,
+    /// Raise the N shards of the group NAME, even if it has never run on this store.
+    #[arg(long, value_name = "N")]
+    #[arg(value_parser = clap::value_parser!(u32).range(1..=i64::from(leasehold::shards::MAX_SHARDS)))]
+    pub shards: Option<u32>,
+    /// End a term that has a lower token, as `release --force` does. Its holder may still be working, and leaves no note.
+    #[arg(long)]
+    pub force: bool,
 }
 
 /// `fence check`

@@ -37,6 +37,7 @@ macro_rules! stores {
                     $($first,)*
                     at_once![
                         run_status_release_and_fence_check_work_as_on_any_store(&$url),
+                        crate::raising::a_token_is_raised_in_each_state(&$url),
                         strained::a_server_may_be_crowded_or_late_and_lose_holders(&$site),
                         $($beside),*
                     ],

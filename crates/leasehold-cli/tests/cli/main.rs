@@ -35,6 +35,7 @@ mod parent_death;
 mod paused;
 mod postgres;
 mod pty;
+mod raising;
 mod reading;
 mod redis;
 mod schedules;

@@ -47,6 +47,7 @@ use crate::{
     Acquire, AcquireRequest, Admit, AttemptId, Candidacy, Capabilities, Claim, Fence, Force, Inbox,
     LeaseName, LeaseRecord, Message, NameSet, Note, Release, Renew, ReplicaId, ResourceName, Scope,
     StoreError, StoreErrorKind, TraceContext, Verb, Watch, WorkEnd,
+    lease::Raised,
     listing::{Paged, PruneOptions, Pruned, Rosters},
     roster::Barrier,
     schedule::Ledgers,
@@ -296,6 +297,23 @@ pub trait LeaseStore: Send + Sync + fmt::Debug + 'static {
         by: &'a ReplicaId,
         reason: &'a str,
     ) -> BoxFuture<'a, Force>;
+
+    /// Raises the counter to `floor` without a term, so that the note, the predecessor and a reservation
+    /// stay. Never lowers it, and refuses a jump that resources would refuse.
+    ///
+    /// A term cannot change its token. So a held lease is raised only with `force`, the arguments of a
+    /// [`force_release`](Self::force_release) that happens in the same atomic step.
+    #[doc(hidden)]
+    fn raise_counter<'a>(
+        &'a self,
+        name: &'a LeaseName,
+        _floor: Fence,
+        _force: Option<(&'a ReplicaId, &'a str)>,
+    ) -> BoxFuture<'a, Result<Raised, StoreError>> {
+        let kind = crate::StoreErrorKind::Config("this store cannot raise a token".into());
+        let error = StoreError::new(kind, crate::Verb::Acquire, self.address()).on(name);
+        Box::pin(std::future::ready(Err(error)))
+    }
 
     /// Returns the state of one lease. A lease that was never held is [`LeaseRecord::unknown`], not an error.
     fn inspect<'a>(&'a self, name: &'a LeaseName) -> BoxFuture<'a, Result<LeaseRecord, StoreError>>;

@@ -10,6 +10,7 @@ use crate::{
     Force, GateGuard, Inbox, LeaseName, LeaseRecord, LeaseStore, Message, Messages, NameSet, Release,
     ReleaseOptions, Renew, Renewal, ReplicaId, ResourceName, Roster, Scope, StoreError, Watch,
     driver::Driver,
+    lease::Raised,
     listing::{Paged, PruneOptions, Pruned, Rosters},
     schedule::{Ledger, Ledgers, NamedLedgers, StoredLedger, WriteLedger},
     store::{ShareMode, SharedRecord, Sharers},
@@ -86,6 +87,15 @@ impl<D: Driver> LeaseStore for DriverStore<D> {
         reason: &'a str,
     ) -> BoxFuture<'a, Force> {
         self.erased.force_release(name, by, reason)
+    }
+
+    fn raise_counter<'a>(
+        &'a self,
+        name: &'a LeaseName,
+        floor: Fence,
+        force: Option<(&'a ReplicaId, &'a str)>,
+    ) -> BoxFuture<'a, Result<Raised, StoreError>> {
+        self.erased.raise_counter(name, floor, force)
     }
 
     fn inspect<'a>(&'a self, name: &'a LeaseName) -> BoxFuture<'a, Result<LeaseRecord, StoreError>> {

@@ -18,7 +18,7 @@ use crate::{
         Collection, Condition, DriverError, Entry, Found, Key, Listed, Liveness, Swap, Swapped, Version,
         link::Limits,
     },
-    lease::{Decision, Lease, Next, Owner},
+    lease::{Decision, Lease, Next, Owner, Raised},
     listing::{Paged, PruneOptions, Pruned},
     store::{ShareMode, SharedRecord, Sharers},
 };
@@ -654,6 +654,20 @@ impl LeaseStore for ErasedStore {
             }
             let decide = |lease: &Lease, liveness| lease.force_release(liveness, by, reason);
             self.shared.change(name, Verb::ForceRelease, decide).await
+        })
+    }
+
+    fn raise_counter<'a>(
+        &'a self,
+        name: &'a LeaseName,
+        floor: Fence,
+        force: Option<(&'a ReplicaId, &'a str)>,
+    ) -> BoxFuture<'a, Result<Raised, StoreError>> {
+        Box::pin(async move {
+            let decide = |lease: &Lease, liveness| lease.raise_counter(liveness, floor, force);
+            // As in an acquisition, a lost counter is first recovered from the marks.
+            let answer = self.shared.try_to_change(name, Verb::Acquire, decide).await;
+            answer.map_err(|error| self.shared.error(error, Verb::Acquire, Some(name)))
         })
     }
 

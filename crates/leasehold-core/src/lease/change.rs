@@ -9,6 +9,7 @@ use crate::{
     Acquire, AcquireRequest, Claim, Ended, Fence, Force, Granted, Held, Predecessor, Release, ReleaseOptions,
     Renew, ReplicaId, StoreErrorKind, TraceContext, WorkEnd,
     driver::{Attachment, Liveness},
+    fenced::MAX_JUMP,
 };
 use std::time::Duration;
 
@@ -36,6 +37,20 @@ pub struct Next {
     pub ttl: Option<Duration>,
     /// The change of the stored note.
     pub attachment: Attachment,
+}
+
+/// The answer to a request to raise the counter of a lease.
+#[doc(hidden)]
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Raised {
+    /// The counter was raised, and nothing else has changed.
+    Done,
+    /// The counter has this value, which is high enough.
+    Unchanged(Fence),
+    /// This term was ended, and the counter was raised.
+    Forced { fence: Fence, replica: ReplicaId },
+    /// Nothing has changed, because this term is alive.
+    Held { fence: Fence, replica: ReplicaId },
 }
 
 impl Lease {
@@ -197,15 +212,44 @@ impl Lease {
             return Decision::Answer(Force::Vacant);
         };
 
-        let by = by.clone();
-        let reason = reason.into();
-        let next = self.after_term(TraceContext::NONE, WorkEnd::Unknown, |ended| Predecessor::Forced {
-            ended,
-            by,
-            reason,
-        });
+        let next = self.after_force(by, reason);
         let answer = Force::Forced { fence, replica: holder.replica.clone() };
         self.write_decision(next, None, Attachment::Delete, answer)
+    }
+
+    /// Decides [`raise_counter`](crate::LeaseStore::raise_counter).
+    pub(crate) fn raise_counter(
+        &self,
+        liveness: Liveness,
+        floor: Fence,
+        force: Option<(&ReplicaId, &str)>,
+    ) -> Decision<Raised> {
+        if let Some(counter) = self.fence.filter(|counter| *counter >= floor) {
+            return Decision::Answer(Raised::Unchanged(counter));
+        }
+        let counter = self.fence.map_or(0, Fence::get);
+        // The next token is one higher, and resources must still accept it.
+        if floor.get() - counter >= MAX_JUMP {
+            let problem = format!("the token {floor} is implausibly far above the last one, {counter}");
+            return Decision::Refuse(StoreErrorKind::Config(problem.into()));
+        }
+
+        let mut next = self.settled(liveness);
+        let mut answer = Raised::Done;
+        if let (Some(holder), Some(fence)) = (next.holder(), next.fence) {
+            let replica = holder.replica.clone();
+            let Some((by, reason)) = force else { return Decision::Answer(Raised::Held { fence, replica }) };
+            next = self.after_force(by, reason);
+            answer = Raised::Forced { fence, replica };
+        }
+        next.fence = Some(floor);
+        let reservation = matches!(next.owner, Owner::Successor(_)).then(|| liveness.left());
+        self.write_decision(next, reservation, Attachment::Keep, answer)
+    }
+
+    fn after_force(&self, by: &ReplicaId, reason: &str) -> Self {
+        let forced = |ended| Predecessor::Forced { ended, by: by.clone(), reason: reason.into() };
+        self.after_term(TraceContext::NONE, WorkEnd::Unknown, forced)
     }
 
     /// Returns the state with expiry applied: if the entry is no longer live, its term or reservation has

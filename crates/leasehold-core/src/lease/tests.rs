@@ -77,3 +77,12 @@ fn a_note_that_an_expired_term_was_given_is_removed_by_the_next() {
     assert_eq!((next.lease.holder().unwrap().inherited, next.attachment), (None, Attachment::Delete));
     assert_eq!(next.lease.predecessor.end_reason(), EndReason::Expired);
 }
+
+#[test]
+fn raising_the_counter_keeps_a_reservation_and_its_note() {
+    let before = handed_off();
+    let floor = Fence::new(100).unwrap();
+    let (next, _) = expect_write(before.raise_counter(LIVE, floor, None));
+    let lease = Lease { fence: Some(floor), ..before };
+    assert_eq!(next, Next { lease, ttl: Some(TTL), attachment: Attachment::Keep });
+}

@@ -28,7 +28,7 @@ pub(crate) const LACKS_SETTING: &str = "lacks balance-by-load, so the group bala
 pub(crate) struct Group {
     pub(crate) name: String,
     /// The number of shards, or `None` for named partitions.
-    pub(super) count: Option<u32>,
+    pub(crate) count: Option<u32>,
     /// The name under which the store keeps the group's roster.
     pub(crate) roster: LeaseName,
     /// The common prefix of its shards' lease names.

@@ -177,7 +177,7 @@ async fn read_children(name: &str, parts: impl IntoIterator<Item: Display>, stor
 }
 
 /// Reads the places of the semaphore `name` that were ever held. Empty if there is no such semaphore.
-async fn read_places(name: &LeaseName, store: &SharedStore) -> Records {
+pub(crate) async fn read_places(name: &LeaseName, store: &SharedStore) -> Records {
     let name = format!("{}/place", name.as_str());
     let mut places = read_children(&name, 0..PROBED_PLACES, store).await;
     if places.iter().any(Result::is_ok) {
