@@ -201,13 +201,46 @@ tests:
     alert_rule_test:
       - { alertname: LeaseholdRenewalsLate, eval_time: 9m, exp_alerts: [] }
       - alertname: LeaseholdRenewalsLate
-        eval_time: 18m
+        eval_time: 20m
         exp_alerts:
           - exp_labels: { severity: warning, job: feed, lease: l }
             exp_annotations:
               summary: "Renewals of l come late"
-              description: "Between two successful renewals of l lies 66.67% of the lease; a third is right, and at all of it the lease is lost."
+              description: "Again and again, more than half of the ttl has passed between two successful renewals of l. A third is right, and at all of it the lease is lost."
               runbook_url: docs/runbook.md#leaseholdrenewalslate
+
+  - name: one long gap each minute is told, and a single stall of a group is not
+    interval: 1m
+    input_series:
+      - { series: 'leasehold_renewal_late_total{job="feed",instance="a",lease="l"}', values: "0+1x15 15x15" }
+      - { series: 'leasehold_renewal_late_total{job="feed",instance="a",lease="g"}', values: "0x4 64x25" }
+    alert_rule_test:
+      - alertname: LeaseholdRenewalsLate
+        eval_time: 9m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: feed, lease: l }
+            exp_annotations:
+              summary: "Renewals of l come late"
+              description: "Again and again, more than half of the ttl has passed between two successful renewals of l. A third is right, and at all of it the lease is lost."
+              runbook_url: docs/runbook.md#leaseholdrenewalslate
+      - { alertname: LeaseholdRenewalsLate, eval_time: 25m, exp_alerts: [] }
+
+  - name: waits that time out are told, and tries that find a lease busy are not
+    interval: 1m
+    input_series:
+      - { series: 'leasehold_hold_wait_seconds_count{job="shop",lease="l",outcome="granted"}', values: "0+30x30" }
+      - { series: 'leasehold_hold_wait_seconds_count{job="shop",lease="l",outcome="timed-out"}', values: "0+10x15 150x15" }
+      - { series: 'leasehold_hold_wait_seconds_count{job="shop",lease="tried",outcome="busy"}', values: "0+50x30" }
+    alert_rule_test:
+      - alertname: LeaseholdLockWaitsFailing
+        eval_time: 10m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: shop, lease: l }
+            exp_annotations:
+              summary: "Callers do not get l"
+              description: "25% of the waits for l time out or fail."
+              runbook_url: docs/runbook.md#leaseholdlockwaitsfailing
+      - { alertname: LeaseholdLockWaitsFailing, eval_time: 25m, exp_alerts: [] }
 
   - name: the very first refusal is told, too
     interval: 15s
@@ -219,10 +252,10 @@ tests:
       - alertname: LeaseholdStaleWritesRefused
         eval_time: 20m
         exp_alerts:
-          - exp_labels: { severity: info, job: feed, resource: ledger }
+          - exp_labels: { severity: warning, job: feed, resource: ledger }
             exp_annotations:
-              summary: "ledger refused writes of a former leader"
-              description: "1 writes to ledger came with the fence of a term that is over. They were refused; nothing was damaged."
+              summary: "ledger refused writes with a stale token"
+              description: "1 writes to ledger were refused, because it has accepted a higher token. If this goes on, the current holder may be unable to write."
               runbook_url: docs/runbook.md#leaseholdstalewritesrefused
       - { alertname: LeaseholdStaleWritesRefused, eval_time: 30m, exp_alerts: [] }
 

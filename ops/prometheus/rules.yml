@@ -101,14 +101,31 @@ groups:
           runbook_url: docs/runbook.md#leaseholdmarginlow
 
       - alert: LeaseholdRenewalsLate
-        expr: lease:leasehold_renewal_gap:ratio > 0.5
-        for: 1m
+        # Replicas before 0.1.11 have no such counter, and show only in the mean.
+        expr: |
+          sum by (namespace, job, lease) (increase(leasehold_renewal_late_total[5m])) > 0
+          or lease:leasehold_renewal_gap:ratio > 0.5
+        # Longer than the window, so that a single stall does not count, however many shards it hits.
+        for: 6m
         labels:
           severity: warning
         annotations:
           summary: "Renewals of {{ $labels.lease }} come late"
-          description: "Between two successful renewals of {{ $labels.lease }} lies {{ $value | humanizePercentage }} of the lease; a third is right, and at all of it the lease is lost."
+          description: "Again and again, more than half of the ttl has passed between two successful renewals of {{ $labels.lease }}. A third is right, and at all of it the lease is lost."
           runbook_url: docs/runbook.md#leaseholdrenewalslate
+
+      - alert: LeaseholdLockWaitsFailing
+        # A `try_once` that finds its lease busy has not waited.
+        expr: |
+          sum by (namespace, job, lease) (rate(leasehold_hold_wait_seconds_count{outcome=~"timed-out|failed"}[3m]))
+          / sum by (namespace, job, lease) (rate(leasehold_hold_wait_seconds_count{outcome!="busy"}[3m])) > 0.1
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Callers do not get {{ $labels.lease }}"
+          description: "{{ $value | humanizePercentage }} of the waits for {{ $labels.lease }} time out or fail."
+          runbook_url: docs/runbook.md#leaseholdlockwaitsfailing
 
       - alert: LeaseholdStaleWritesRefused
         expr: |
@@ -125,10 +142,10 @@ groups:
             or increase(leasehold_fence_refusals_total[10m])
           ) > 0
         labels:
-          severity: info
+          severity: warning
         annotations:
-          summary: "{{ $labels.resource }} refused writes of a former leader"
-          description: "{{ $value | humanize }} writes to {{ $labels.resource }} came with the fence of a term that is over. They were refused; nothing was damaged."
+          summary: "{{ $labels.resource }} refused writes with a stale token"
+          description: "{{ $value | humanize }} writes to {{ $labels.resource }} were refused, because it has accepted a higher token. If this goes on, the current holder may be unable to write."
           runbook_url: docs/runbook.md#leaseholdstalewritesrefused
 
       - alert: LeaseholdSlotMissed

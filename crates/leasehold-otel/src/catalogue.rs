@@ -47,6 +47,8 @@ pub(crate) type ReloadFailed = Arc<OnceLock<AtomicBool>>;
 pub(crate) struct Catalogue {
     pub(crate) renewal_duration: Histogram<f64>,
     pub(crate) renewal_gap: Histogram<f64>,
+    pub(crate) late_renewals: Counter<u64>,
+    pub(crate) hold_wait: Histogram<f64>,
     pub(crate) acquire_wait: Histogram<f64>,
     pub(crate) acquire_attempts: Counter<u64>,
     pub(crate) transitions: Counter<u64>,
@@ -108,6 +110,8 @@ impl Catalogue {
                 "From a renewal's request to its answer.",
             ),
             renewal_gap: seconds("leasehold.renewal.gap", "Between the requests of two successful renewals."),
+            late_renewals: counter("leasehold.renewal.late", "{renewal}", "Gaps above half of the ttl."),
+            hold_wait: seconds("leasehold.hold.wait", "A caller's wait for a lock, by its outcome."),
             acquire_wait: seconds("leasehold.acquire.wait", "From the beginning of a campaign to its grant."),
             acquire_attempts: counter(
                 "leasehold.acquire.attempts",

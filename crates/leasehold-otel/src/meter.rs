@@ -125,6 +125,10 @@ impl Meter {
             &Measurement::Renewal { lease, outcome, took, gap, ttl } => {
                 self.record_renewal(lease, outcome, took, gap, ttl);
             }
+            Measurement::HoldWait { lease, outcome, took, .. } => {
+                let labels = [self.label(lease), KeyValue::new("outcome", *outcome)];
+                catalogue.hold_wait.record(took.as_secs_f64(), &labels);
+            }
             Measurement::WorkerStop { lease, took } => {
                 catalogue.worker_stop_duration.record(took.as_secs_f64(), &[self.label(lease)]);
             }
@@ -372,6 +376,8 @@ impl Meter {
         catalogue.renewal_duration.record(took.as_secs_f64(), &labels);
         if let Some(gap) = gap {
             let [lease_label, _] = labels;
+            // Adding 0 creates the series, so that the first late renewal is an increase.
+            catalogue.late_renewals.add(u64::from(gap > ttl / 2), std::slice::from_ref(&lease_label));
             catalogue.renewal_gap.record(gap.as_secs_f64(), &[lease_label]);
         }
     }

@@ -11,7 +11,10 @@ use leasehold::{
     },
 };
 use leasehold_otel::Telemetry;
-use leasehold_testkit::steps::{self, within};
+use leasehold_testkit::{
+    Fault, FaultyStore,
+    steps::{self, within},
+};
 use std::{future::pending, sync::Arc, time::Duration};
 use tracing::warn;
 use tracing_subscriber::layer::SubscriberExt;
@@ -336,4 +339,45 @@ async fn standbys_count_as_cold_until_they_have_warmed_up_or_left() {
         let text = rig.metrics_after(15 * SECOND).await;
         assert_eq!(value(&text, "leasehold_standbys_cold", &[("lease", "feeds")]), Some(cold));
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn each_wait_for_a_lock_is_recorded_once_with_its_outcome() {
+    let rig = Rig::with_page();
+    let (store, faults) = FaultyStore::new(Arc::new(MemoryStore::default()));
+    let builder = Node::builder(store).clock(Arc::new(leasehold::store::TokioClock::new()));
+    let node = rig.telemetry.observe(builder).start().await.unwrap();
+    let lease = || node.lease("stock").ttl(600 * SECOND).wait(2 * SECOND);
+    let guard = lease().acquire().await.unwrap();
+    let callers: tokio::task::JoinSet<_> = (0..50).map(|_| lease().acquire()).collect();
+    assert!(callers.join_all().await.iter().all(Result::is_err));
+    lease().try_once().acquire().await.unwrap_err();
+    tokio::time::timeout(SECOND, lease().acquire()).await.unwrap_err();
+    guard.release().await.unwrap();
+    faults.everything(&Fault::Hang);
+    lease().try_once().acquire().await.unwrap_err();
+
+    let text = rig.metrics_after(TTL).await;
+    for (outcome, count) in [("granted", 1), ("timed-out", 50), ("busy", 1), ("cancelled", 1), ("failed", 1)]
+    {
+        let labels = [("lease", "stock"), ("outcome", outcome)];
+        assert_eq!(
+            value(&text, "leasehold_hold_wait_seconds_count", &labels),
+            Some(count.into()),
+            "{outcome}"
+        );
+    }
+    let waited = value(&text, "leasehold_hold_wait_seconds_sum", &[("outcome", "timed-out")]).unwrap();
+    assert!((100.0..110.0).contains(&waited), "{waited}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn one_long_gap_among_many_renewals_is_counted() {
+    let rig = Rig::with_page();
+    let _guard = rig.node("a").await.lease("stock").ttl(10 * SECOND).acquire().await.unwrap();
+    let late = |text: String| value(&text, "leasehold_renewal_late_total", &[("lease", "stock")]);
+    assert_eq!(late(rig.metrics_after(31 * SECOND).await), Some(0.0));
+    // The process stalls, a second after a renewal.
+    tokio::time::advance(5 * SECOND).await;
+    assert_eq!(late(rig.metrics_after(30 * SECOND).await), Some(1.0));
 }

@@ -130,8 +130,11 @@ impl BackloggedHold {
             self.shutdown.on_abandoned();
             Abandoned::Stopped
         };
-        if let Some(span) = hold.telemetry.as_mut().and_then(|telemetry| telemetry.wait_span.as_mut()) {
-            span.on_abandoned(&self.ctx, &hold.choice, &abandoned);
+        if let Some(telemetry) = &mut hold.telemetry {
+            telemetry.measure_wait(Some(&abandoned));
+            if let Some(span) = &mut telemetry.wait_span {
+                span.on_abandoned(&self.ctx, &hold.choice, &abandoned);
+            }
         }
         Err(abandoned.into_error(hold.choice.name).with_begun(false))
     }

@@ -60,7 +60,7 @@ impl HoldTask {
         let mut telemetry = self.telemetry.take().unwrap_or_else(|| {
             HoldTelemetry::begin(&self.inbox.ctx, &self.choice, self.access, &mut self.options)
         });
-        let outcome = self.wait_and_hold(site, telemetry.wait_span.take()).await;
+        let outcome = self.wait_and_hold(site, &mut telemetry).await;
         if outcome.is_err()
             && let Some(work) = &self.shared_work
         {
@@ -76,9 +76,11 @@ impl HoldTask {
     async fn wait_and_hold(
         &mut self,
         site: WorkSite,
-        mut span: Option<Box<WaitSpan>>,
+        telemetry: &mut HoldTelemetry,
     ) -> Result<HoldReport, Abandoned> {
+        let mut span = telemetry.wait_span.take();
         let wait_result = self.wait(span.as_deref_mut()).await;
+        telemetry.measure_wait(wait_result.as_ref().err());
         if let Some(mut span) = span {
             match &wait_result {
                 Ok(won_place) => span.on_granted(&self.inbox.ctx, &won_place.win),

@@ -2,20 +2,27 @@
 //!
 //! A *hold* is one use of a lease. It is reported with the same events as a candidate in an election.
 
-use super::wait_span::WaitSpan;
+use super::{request::Abandoned, wait_span::WaitSpan};
 use crate::{
     acquisition::AcquireOptions,
     context::Context,
     observe::measurement::Measurement,
     queue::{Access, LeaseChoice},
 };
-use leasehold_core::{LeaseName, campaign::Patience};
+use leasehold_core::{
+    LeaseName, Moment,
+    campaign::{Defeat, Obstacle, Patience},
+};
 
 /// A hold that has been reported as a candidate. Dropping this reports that the hold has left.
 pub(super) struct HoldTelemetry {
     ctx: Context,
-    /// The lease to report on drop. `None` for a shared hold, which meters do not track as a candidate.
-    exclusive_lease: Option<LeaseName>,
+    lease: LeaseName,
+    /// Meters do not track a shared hold as a candidate.
+    is_shared: bool,
+    is_try: bool,
+    /// `None` once the wait has been measured.
+    waiting_since: Option<Moment>,
     /// The span of the wait. `None` for `try_once`, for a hold that is not traced, and after the wait.
     pub(super) wait_span: Option<Box<WaitSpan>>,
 }
@@ -35,15 +42,38 @@ impl HoldTelemetry {
                 WaitSpan::begin(ctx, choice, access, &mut options.trace)
             }
         };
-        let exclusive_lease = (!access.is_shared()).then(|| choice.name.clone());
-        Self { ctx: ctx.clone(), exclusive_lease, wait_span }
+        Self {
+            ctx: ctx.clone(),
+            lease: choice.name.clone(),
+            is_shared: access.is_shared(),
+            is_try: options.patience == Patience::Try,
+            waiting_since: Some(options.begun),
+            wait_span,
+        }
+    }
+
+    /// Measures the wait, which has ended with a grant unless it was `abandoned`. Only the first call counts.
+    pub(super) fn measure_wait(&mut self, abandoned: Option<&Abandoned>) {
+        let Some(since) = self.waiting_since.take() else { return };
+        let outcome = match abandoned {
+            None => "granted",
+            Some(Abandoned::Stopped) => "cancelled",
+            Some(Abandoned::Defeat(
+                Defeat::Store(_) | Defeat::TimedOut { last: None | Some(Obstacle::Store(_)) },
+            )) => "failed",
+            Some(_) if self.is_try => "busy",
+            Some(_) => "timed-out",
+        };
+        let took = self.ctx.now().since(since);
+        self.ctx.meters.record(&Measurement::HoldWait { lease: &self.lease, outcome, took });
     }
 }
 
 impl Drop for HoldTelemetry {
     fn drop(&mut self) {
-        if let Some(lease) = &self.exclusive_lease {
-            self.ctx.meters.record(&Measurement::Left { lease, replica: &self.ctx.replica });
+        self.measure_wait(Some(&Abandoned::Stopped));
+        if !self.is_shared {
+            self.ctx.meters.record(&Measurement::Left { lease: &self.lease, replica: &self.ctx.replica });
         }
     }
 }

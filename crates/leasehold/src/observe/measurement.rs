@@ -359,6 +359,17 @@ pub enum Measurement<'a> {
         /// 1 or -1.
         change: i64,
     },
+    /// The wait of a hold or a `LeaseGuard` has ended. A caller with several names waits once for each.
+    #[non_exhaustive]
+    HoldWait {
+        /// The lease, or the semaphore.
+        lease: &'a LeaseName,
+        /// `granted`; `busy` for a `try_once`; `timed-out`; `failed` if the store was the obstacle; or
+        /// `cancelled`, by the caller or a shutdown.
+        outcome: &'static str,
+        /// The time since the call began.
+        took: Duration,
+    },
 }
 
 // These auto traits are part of the released API, but are not inferred, because an `Obstacle` can contain a

@@ -51,7 +51,7 @@ fn the_dashboard_names_no_data_source_of_its_own_and_its_panels_do_not_overlap()
     }
 }
 
-/// The example has no service, entities or loads, so their measurements are recorded here, for as long as the test runs.
+/// The example has no locks, service, entities or loads, so their measurements are recorded here, for as long as the test runs.
 async fn calls() -> Telemetry {
     let telemetry = Telemetry::builder("calls").prometheus(([127, 0, 0, 1], 0).into()).start().unwrap();
     let node = telemetry.observe(Node::builder(Arc::new(MemoryStore::default()))).start().await.unwrap();
@@ -64,6 +64,7 @@ async fn calls() -> Telemetry {
         service.calls_waiting(&lease, 1);
         service.listener(node.replica(), "https://localhost", Some("certificate"), Some(took), true);
         loop {
+            drop(node.lease("stock").shared().acquire().await);
             service.call_admission(&lease, None, took);
             service.call_admission(&lease, Some("overloaded"), took);
             service.call_ended(&lease, None, "not-delivered", Some("overloaded"), took);
