@@ -1,10 +1,11 @@
-//! Writes to a database that compares fencing tokens, and refuses the late write of a former holder.
+//! Opens a database that compares fencing tokens, and refuses the late write of a former holder.
 //!
 //! `cargo run --example fenced_write [STORE]`
 //!
 //! Also needs `leasehold-fence` with the feature `sqlite`, and `rusqlite`.
 
-use leasehold::{BoxError, Fence, FencedError, Mark, Node, Term, Writer};
+use leasehold::{BoxError, Fence, FencedError, Mark, Node, Term};
+use leasehold_fence::sqlite::{self, Database};
 use rusqlite::Connection;
 use std::time::Duration;
 
@@ -14,48 +15,34 @@ const LEASE: &str = "price-feed";
 async fn main() -> Result<(), BoxError> {
     let store = std::env::args().nth(1).unwrap_or_else(|| "sqlite:leases.db".into());
     let node = Node::connect(&store).await?;
+    let connection = Connection::open("prices.db")?;
+    connection.execute("CREATE TABLE IF NOT EXISTS price (item TEXT PRIMARY KEY, cents INTEGER)", [])?;
+    let db = Database::new(connection);
 
-    let first = node.lease(LEASE).hold(|term| publish(term, 340)).await?.output;
-    let _second = node.lease(LEASE).hold(|term| publish(term, 350)).await?;
+    let first_db = db.clone();
+    let first = node.lease(LEASE).hold(|term| publish(term, first_db, 340)).await?.output;
+    let _second = node.lease(LEASE).hold(|term| publish(term, db, 350)).await?;
     println!("stopped: {:?}", node.shutdown(Duration::from_secs(10)).await);
 
-    // As if the first holder had been paused between its check and its write, and resumed only now.
-    match Prices::open()?.set(first, 330) {
+    // A bare token does not know that its term is over, like a holder that was paused after its last check.
+    let mark = Mark::new("prices", LEASE)?;
+    match sqlite::write(&mut Connection::open("prices.db")?, &mark, first, |tx| set_price(tx, 330)) {
         Err(FencedError::Stale(stale)) => println!("the late write was refused: {stale}"),
         written => written?,
     }
     Ok(())
 }
 
-async fn publish(term: Term, cents: u32) -> Result<Fence, BoxError> {
-    // rusqlite blocks. The lease is checked before each call, and is not released until the call has ended.
-    let mut prices = term.spawn_blocking(|_| Prices::open()).await??;
-    let written = term.spawn_blocking(move |permit| prices.set(permit, cents)).await?;
-    if let Err(FencedError::Stale(stale)) = written {
-        // Ends this term. The node's next one gets a token above the mark.
-        term.outranked(stale);
-    }
-    written?;
+async fn publish(term: Term, db: Database, cents: u32) -> Result<Fence, BoxError> {
+    // From here on, the database refuses all former holders.
+    let prices = term.open("prices", db).await?;
+    let tx = prices.begin().await?;
+    set_price(&tx, cents)?;
+    tx.commit().await?;
     println!("wrote {cents} under fence token {}", term.fence());
     Ok(term.fence())
 }
 
-struct Prices {
-    db: Connection,
-    mark: Mark,
-}
-
-impl Prices {
-    fn open() -> Result<Self, BoxError> {
-        let db = Connection::open("prices.db")?;
-        db.execute("CREATE TABLE IF NOT EXISTS price (item TEXT PRIMARY KEY, cents INTEGER)", [])?;
-        Ok(Self { db, mark: Mark::new("prices", LEASE)? })
-    }
-
-    /// One transaction compares the token with the highest so far, and writes.
-    fn set(&mut self, writer: impl Writer, cents: u32) -> Result<(), FencedError> {
-        leasehold_fence::sqlite::write(&mut self.db, &self.mark, writer, |tx| {
-            tx.execute("REPLACE INTO price VALUES ('tea', ?1)", [cents]).map(drop)
-        })
-    }
+fn set_price(tx: &Connection, cents: u32) -> rusqlite::Result<()> {
+    tx.execute("REPLACE INTO price VALUES ('tea', ?1)", [cents]).map(drop)
 }

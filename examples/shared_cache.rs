@@ -3,13 +3,17 @@
 //!
 //! `cargo run --example shared_cache -- --store redis://127.0.0.1`
 //!
-//! Also needs the feature `redis` of `leasehold` and of `leasehold-fence`, and `redis`, `clap` and `humantime`.
+//! Also needs the feature `redis` of `leasehold` and of `leasehold-fence`, `redis` with `connection-manager`,
+//! `clap` and `humantime`.
 
 use clap::Parser;
-use leasehold::{BoxError, FencedError, Mark, Node, Term, shutdown};
-use leasehold_fence::redis::Fenced;
-use redis::{AsyncCommands, AsyncConnectionConfig, Client, aio::MultiplexedConnection};
-use std::{convert::Infallible, process::ExitCode, time::Duration};
+use leasehold::{BoxError, Node, Term, shutdown};
+use leasehold_fence::redis::Database;
+use redis::{
+    AsyncCommands, Client,
+    aio::{ConnectionManager, ConnectionManagerConfig},
+};
+use std::{process::ExitCode, time::Duration};
 use tokio::time::sleep;
 
 const LEASE: &str = "shared-cache";
@@ -37,8 +41,8 @@ async fn main() -> ExitCode {
 async fn run(args: Args) -> Result<(), BoxError> {
     let node = Node::connect(&args.store).await?;
     let stopped = shutdown::on_signal(&node, Duration::from_secs(10));
-    let redis = Client::open(args.store)?;
-    let reader = read(redis.clone());
+    let redis = Database::new(connect(&args.store).await?);
+    let reader = read(connect(&args.store).await?);
 
     // The writes are fenced, so it is safe to take over at once from a process that has ended.
     let election = node.election(LEASE).ttl(args.ttl).crash_witness(true);
@@ -51,15 +55,13 @@ async fn run(args: Args) -> Result<(), BoxError> {
     Ok(())
 }
 
-/// Runs on the leader. An error ends the term, and the next term has a new connection.
-async fn refresh(term: Term, redis: Client) -> Result<(), BoxError> {
-    let cache = Fenced::new(connect(&redis).await?, Mark::new("prices", LEASE)?);
+/// Runs on the leader. An error ends the term.
+async fn refresh(term: Term, redis: Database<ConnectionManager>) -> Result<(), BoxError> {
+    let cache = term.open("prices", redis).await?;
     for version in 1_u64.. {
-        let prices = format!("version {version} of fence token {}", term.fence());
-        // One script compares the token with the highest so far, and writes.
-        match cache.set(&term, CACHE, prices).await {
-            // Ends this term. The node's next one gets a token above the mark.
-            Err(FencedError::Stale(stale)) => term.outranked(stale),
+        match cache.set(CACHE, format!("version {version} of fence token {}", term.fence())).await {
+            // The next write waits until this one has happened or never will, so they stay in order.
+            Err(error) if error.is_unknown() => eprintln!("{error}"),
             written => written?,
         }
         tokio::select! {
@@ -71,27 +73,20 @@ async fn refresh(term: Term, redis: Client) -> Result<(), BoxError> {
 }
 
 /// Runs on every replica. A reader needs neither the lease nor a token.
-async fn read(redis: Client) {
+async fn read(mut redis: ConnectionManager) {
     loop {
-        let Err(error) = read_until_error(&redis).await;
-        eprintln!("cannot read the cache, and will connect again: {error}");
-        sleep(INTERVAL).await;
-    }
-}
-
-async fn read_until_error(redis: &Client) -> redis::RedisResult<Infallible> {
-    let mut connection = connect(redis).await?;
-    loop {
-        if let Some(prices) = connection.get::<_, Option<String>>(CACHE).await? {
-            println!("read {prices}");
+        match redis.get::<_, Option<String>>(CACHE).await {
+            Ok(Some(prices)) => println!("read {prices}"),
+            Ok(None) => {}
+            Err(error) => eprintln!("cannot read the cache, and will connect again: {error}"),
         }
         sleep(INTERVAL).await;
     }
 }
 
-async fn connect(redis: &Client) -> redis::RedisResult<MultiplexedConnection> {
+async fn connect(url: &str) -> redis::RedisResult<ConnectionManager> {
     // The defaults are at most a second, which a busy host exceeds.
     let timeout = Some(Duration::from_secs(30));
-    let config = AsyncConnectionConfig::new().set_connection_timeout(timeout).set_response_timeout(timeout);
-    redis.get_multiplexed_async_connection_with_config(&config).await
+    let config = ConnectionManagerConfig::new().set_connection_timeout(timeout).set_response_timeout(timeout);
+    Client::open(url)?.get_connection_manager_with_config(config).await
 }

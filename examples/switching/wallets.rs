@@ -3,7 +3,8 @@
 //!
 //! `cargo run -p switching --bin wallets redis://127.0.0.1`
 //!
-//! Needs `leasehold` with its feature `redis`, `anyhow`, `axum`, `redis` and `tracing-subscriber`.
+//! Needs `leasehold` and `leasehold-fence` with their features `redis`, `redis` with `connection-manager`,
+//! `anyhow`, `axum` and `tracing-subscriber`.
 
 use anyhow::Context;
 use axum::{
@@ -14,7 +15,8 @@ use axum::{
     routing::post,
 };
 use leasehold::{HoldError, LeaseGuard, Node, shutdown::Signals};
-use redis::{AsyncCommands, AsyncConnectionConfig, aio::MultiplexedConnection};
+use leasehold_fence::redis::{Database, Opened};
+use redis::aio::{ConnectionManager, ConnectionManagerConfig};
 use std::time::Duration;
 use tokio::{net::TcpListener, sync::oneshot, time::timeout};
 
@@ -25,8 +27,8 @@ async fn main() -> anyhow::Result<()> {
     let url = std::env::args().nth(1).context("usage: wallets redis://HOST")?;
     let node = Node::connect(&url).await?;
     let limit = Some(Duration::from_secs(5));
-    let config = AsyncConnectionConfig::new().set_connection_timeout(limit).set_response_timeout(limit);
-    let redis = redis::Client::open(url)?.get_multiplexed_async_connection_with_config(&config).await?;
+    let config = ConnectionManagerConfig::new().set_connection_timeout(limit).set_response_timeout(limit);
+    let redis = Database::new(redis::Client::open(url)?.get_connection_manager_with_config(config).await?);
 
     let app =
         Router::new().route("/{owner}", post(deposit)).with_state(Wallets { node: node.clone(), redis });
@@ -50,39 +52,48 @@ async fn deposit(
     Path(owner): Path<String>,
     Json(amount): Json<u64>,
 ) -> Result<String, AppError> {
-    let mut wallet = wallets.open(&owner).await?;
+    // Opening waits out an outage of Redis, so the request needs a limit of its own.
+    let mut wallet =
+        timeout(Duration::from_secs(15), wallets.open(&owner)).await.context("Redis is away")??;
     let balance = wallet.balance.checked_add(amount).context("the wallet is full")?;
     wallet.balance = balance;
-    wallets.save(wallet).await?;
+    wallet.save().await?;
     Ok(format!("{balance}\n"))
 }
 
 #[derive(Clone)]
 struct Wallets {
     node: Node,
-    redis: MultiplexedConnection,
+    redis: Database<ConnectionManager>,
 }
 
 /// A wallet that no other request can open. An early return drops it, which releases its lock.
 struct OpenWallet {
     key: String,
     balance: u64,
+    data: Opened<ConnectionManager>,
     lock: LeaseGuard,
 }
 
 impl Wallets {
     async fn open(&self, owner: &str) -> anyhow::Result<OpenWallet> {
-        let key = format!("wallet/{owner}");
-        let lock = self.node.lease(&key).wait(Duration::from_secs(5)).acquire().await?;
-        let balance: Option<u64> = self.redis.clone().get(&key).await?;
-        Ok(OpenWallet { key, balance: balance.unwrap_or(0), lock })
+        let lock = self.node.lease(format!("wallet/{owner}")).wait(Duration::from_secs(5)).acquire().await?;
+        // From here on, Redis refuses the write of a former holder that was paused.
+        let data = lock.term().open("wallets", self.redis.clone()).await?;
+        let key = format!("{{wallets}}:{owner}");
+        let balance: Option<u64> = data.get(&key).await?;
+        Ok(OpenWallet { key, balance: balance.unwrap_or(0), data, lock })
     }
+}
 
-    async fn save(&self, wallet: OpenWallet) -> anyhow::Result<()> {
-        // A process can still be paused between this check and the write. The example `shared_cache` fences its writes.
-        wallet.lock.term().check()?;
-        let () = self.redis.clone().set(&wallet.key, wallet.balance).await?;
-        Ok(wallet.lock.release().await?)
+impl OpenWallet {
+    async fn save(self) -> anyhow::Result<()> {
+        self.data.set(&self.key, self.balance).await?;
+        // The deposit is made, so an error must not invite the client to repeat it.
+        if let Err(error) = self.lock.release().await {
+            eprintln!("the lock was not released: {error}");
+        }
+        Ok(())
     }
 }
 
