@@ -46,7 +46,7 @@ impl Shape {
         match self {
             Self::Stream => batches.push(records.map(std::future::ready).buffered(16).collect().await),
             Self::Sink => {
-                records.map(Ok).forward(Journal { open: Vec::new(), flushed: &mut batches }).await?
+                records.map(Ok).forward(Journal { open: Vec::new(), flushed: &mut batches }).await?;
             }
             Self::BlockingBatches => {
                 let mut chunks = records.ready_chunks(MAX_BATCH);

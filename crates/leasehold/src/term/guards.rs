@@ -1,8 +1,9 @@
 //! Counts the guards of a term. Code under a guard cannot be ended, so the term has to wait for it.
 
+use crate::unfit::Unfit;
 use leasehold_core::sync::lock;
 use std::sync::Mutex;
-use tokio::sync::Notify;
+use tokio::sync::{Notify, watch};
 
 /// The guards of one term: a single `LeaseGuard`, or any number of `LeaderGuard`s.
 #[derive(Default)]
@@ -16,6 +17,8 @@ pub(crate) struct Guards {
 struct State {
     count: usize,
     stage: Stage,
+    /// Keeps a health check failing while abandoned guards live.
+    unfit: Option<watch::Sender<Option<Unfit>>>,
 }
 
 /// Whether further guards may be taken. A term passes through the stages in this order, and may skip some.
@@ -46,6 +49,7 @@ impl Guards {
         let mut state = lock(&self.state);
         state.count -= 1;
         if state.count == 0 {
+            state.unfit = None;
             drop(state);
             self.idle.notify_waiters();
         }
@@ -69,8 +73,13 @@ impl Guards {
     }
 
     /// Ends the wait of [`join`](Self::join). The lease must still not be released while a guard is held.
-    pub(crate) fn abandon(&self) {
-        lock(&self.state).advance(Stage::Abandoned);
+    pub(crate) fn abandon(&self, unfit: watch::Sender<Option<Unfit>>) {
+        let mut state = lock(&self.state);
+        state.advance(Stage::Abandoned);
+        if state.count > 0 {
+            state.unfit = Some(unfit);
+        }
+        drop(state);
         self.idle.notify_waiters();
     }
 

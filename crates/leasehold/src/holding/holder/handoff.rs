@@ -182,6 +182,7 @@ impl HeldTerm {
         // The term is not ending yet, so the state machine can be replaced by one whose timeouts fit the
         // current latency and `end_kind`.
         self.machine = self.settings.term_end(self.claim(), self.term.claim.latency(), end_kind);
+        self.update_guarded();
         true
     }
 

@@ -16,14 +16,17 @@ use super::{
     HolderMsg,
     term::{HeldTerm, StopRequest},
 };
-use crate::{departure::Departure, stop_plan::StopPlan};
+use crate::{departure::Departure, stop_plan::StopPlan, unfit::Unfit};
 use leasehold_core::{
     LostCause, Moment,
     sync::{AbortOnDrop, spawn_on},
     term_end::Phase,
 };
 use std::time::Duration;
-use tokio::time::{Instant, sleep};
+use tokio::{
+    sync::watch,
+    time::{Instant, sleep},
+};
 
 /// How often the guards of a term that has ended are checked.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -106,16 +109,26 @@ impl HeldTerm {
                      can acquire it; drop the guard, also before you wait for the next one",
                 );
             }
-        } else if self.is_claim_over(now) {
-            return self.term.work.guards.abandon();
+        } else if self.is_claim_over(wait, now) {
+            return self.abandon_guards();
         }
         self.send_after(CHECK_INTERVAL, HolderMsg::CheckGuards(wait));
     }
 
     /// Returns whether a lost claim has ended in the store too. Until then, a release would still save time.
-    fn is_claim_over(&self, now: Moment) -> bool {
-        let expires_at = self.term.claim.grant.trusted_until().after(self.settings.timing.margin());
-        now >= expires_at || matches!(self.end_cause, Some(LostCause::NotHolder(_)))
+    fn is_claim_over(&self, wait: GuardWait, now: Moment) -> bool {
+        let expires_at = wait.last_held_at.after(self.settings.timing.ttl());
+        now >= expires_at || matches!(self.end_cause, Some(LostCause::NotHolder(_) | LostCause::Expired))
+    }
+
+    /// Lets the election go on. The round may hang, so this replica leads only if no other can until it ends.
+    fn abandon_guards(&self) {
+        let why = "it still holds a guard of a lost term".into();
+        let (unfit, check) = watch::channel(Some(Unfit { why, is_certain: true }));
+        if let Some(health) = &self.health {
+            health.add_dependency(check);
+        }
+        self.term.work.guards.abandon(unfit);
     }
 
     /// Names the guard, in the log and in the span of the loss, if the node ends under one.

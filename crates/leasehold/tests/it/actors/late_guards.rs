@@ -107,6 +107,7 @@ async fn a_step_down_takes_effect_at_the_end_of_the_round() {
         let (a, guard, b) = pair(&Stage::new()).await;
         a.step_down(within, "a test");
         assert_excluded(&b).await;
+        assert!(guard.term().check().is_ok());
         drop(guard);
         assert!(a.try_guard().is_none());
         assert!(timeout(SECOND, b.guard()).await.is_ok());
@@ -318,4 +319,27 @@ async fn a_loop_that_keeps_its_guard_while_it_waits_leads_again_after_each_loss(
         assert!(leads(&a).await > highest, "I2: {loss}");
         assert!(!guard.term().predecessor().has_stopped(), "I6: {loss}");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_replica_whose_round_hangs_leaves_the_lease_to_another() {
+    let stage = Stage::new();
+    let a = campaign(&stage.node("a").await).await;
+    let _hung = guard_of(&a).await;
+    stage.force("l").await;
+    sleep(ROUND).await;
+    let b = campaign(&stage.node("b").await).await;
+    assert!(timeout(ROUND, b.guard()).await.is_ok(), "I19");
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_outranked_term_is_released_if_its_guard_is_dropped_before_the_expiry() {
+    let stage = Stage::new();
+    let a = stage.node("a").await.election("l").ttl(ROUND).campaign().await.unwrap();
+    let guard = guard_of(&a).await;
+    guard.term().outranked(Stale { presented: guard.term().fence(), highest: Fence::new(500).unwrap() });
+    sleep(2 * TTL).await;
+    drop(guard);
+    let next = timeout(2 * TTL, a.guard()).await.expect("the lease is released").unwrap();
+    assert_eq!(next.term().fence().get(), 501);
 }
