@@ -4,19 +4,22 @@ use super::{
     outage::{self, ANSWER_TIMEOUT, LOGIN_ADVICE, MAX_STATEMENT_WAIT, PROBE_TIMEOUT},
     statements::CHECK_PRIMARY,
 };
-use leasehold_core::{BoxFuture, FencedError, error::chain};
+use leasehold_core::{BoxFuture, FencedError, error::chain, sync::lock};
 use leasehold_postgres_locks::said as describe_error;
 use std::{
     error::Error,
     pin::pin,
     sync::{
-        Arc,
-        atomic::{AtomicBool, Ordering},
+        Arc, Mutex,
+        atomic::{AtomicUsize, Ordering},
     },
     task::{Context, Waker},
     time::Duration,
 };
-use tokio::{runtime::Handle, time::timeout};
+use tokio::{
+    runtime::Handle,
+    time::{Instant, timeout},
+};
 use tokio_postgres::Client;
 
 /// How long a probe waits before it takes the pool to be busy.
@@ -28,8 +31,15 @@ pub(super) struct Pool<C> {
     get: Arc<Get<C>>,
     client: fn(&mut C) -> &mut Client,
     pub(super) discard: Option<Arc<dyn Fn(C) + Send + Sync>>,
-    /// Whether the last contact with the server has succeeded.
-    is_reached: Arc<AtomicBool>,
+    usage: Arc<Usage>,
+}
+
+/// What tells a busy pool from one that cannot connect.
+#[derive(Default)]
+struct Usage {
+    /// The time of the last contact with the server, unless that has failed.
+    reached_at: Mutex<Option<Instant>>,
+    borrowed: AtomicUsize,
 }
 
 impl<C> Clone for Pool<C> {
@@ -38,19 +48,20 @@ impl<C> Clone for Pool<C> {
             get: self.get.clone(),
             client: self.client,
             discard: self.discard.clone(),
-            is_reached: self.is_reached.clone(),
+            usage: self.usage.clone(),
         }
     }
 }
 
 impl<C: Send + 'static> Pool<C> {
     pub(super) fn new(get: Arc<Get<C>>, client: fn(&mut C) -> &mut Client) -> Self {
-        Self { get, client, discard: None, is_reached: Arc::default() }
+        Self { get, client, discard: None, usage: Arc::default() }
     }
 
     pub(super) async fn get(&self) -> Result<Borrowed<C>, FencedError> {
         let result = timeout(ANSWER_TIMEOUT, (self.get)()).await.map_err(|_| outage::no_connection())?;
         let connection = result.map_err(|error| self.on_pool_error(error))?;
+        self.usage.borrowed.fetch_add(1, Ordering::Relaxed);
         Ok(Borrowed { pool: self.clone(), connection: Some(connection) })
     }
 
@@ -75,7 +86,7 @@ impl<C: Send + 'static> Pool<C> {
         let mut get = pin!(self.get());
         let connection = match timeout(BUSY_AFTER, &mut get).await {
             Ok(Ok(connection)) => connection,
-            _ if self.is_reached.load(Ordering::Relaxed) => return Ok(()),
+            _ if self.may_be_busy() => return Ok(()),
             Ok(Err(error)) => return Err(error),
             Err(_) => get.await?,
         };
@@ -85,15 +96,24 @@ impl<C: Send + 'static> Pool<C> {
     }
 
     fn set_reached(&self, is_reached: bool) {
-        self.is_reached.store(is_reached, Ordering::Relaxed);
+        *lock(&self.usage.reached_at) = is_reached.then(Instant::now);
+    }
+
+    /// A connect that hangs looks like a busy pool. So that excuse expires, unless our own transactions run.
+    fn may_be_busy(&self) -> bool {
+        let Some(reached_at) = *lock(&self.usage.reached_at) else { return false };
+        self.usage.borrowed.load(Ordering::Relaxed) > 0 || reached_at.elapsed() < MAX_STATEMENT_WAIT
     }
 
     /// Keeps a connection from the pool's other users until it has answered all that was sent.
     async fn drain(self, mut connection: C) {
-        if timeout(MAX_STATEMENT_WAIT, (self.client)(&mut connection).batch_execute("")).await.is_ok() {
-            return;
+        // The probes learn of a silent connection long before it is given up.
+        for limit in [PROBE_TIMEOUT, MAX_STATEMENT_WAIT - PROBE_TIMEOUT] {
+            if timeout(limit, (self.client)(&mut connection).batch_execute("")).await.is_ok() {
+                return;
+            }
+            self.set_reached(false);
         }
-        self.set_reached(false);
         if let Some(discard) = &self.discard {
             discard(connection);
         } else {
@@ -150,6 +170,7 @@ impl<C: Send + 'static> Borrowed<C> {
 
 impl<C: Send + 'static> Drop for Borrowed<C> {
     fn drop(&mut self) {
+        self.pool.usage.borrowed.fetch_sub(1, Ordering::Relaxed);
         let Some(mut connection) = self.connection.take() else { return };
         queue_rollback((self.pool.client)(&mut connection));
         if let Ok(runtime) = Handle::try_current() {
@@ -161,4 +182,18 @@ impl<C: Send + 'static> Drop for Borrowed<C> {
 /// The first poll queues the statement, so it precedes those of the connection's next user.
 fn queue_rollback(client: &Client) {
     let _ = pin!(client.batch_execute("ROLLBACK")).poll(&mut Context::from_waker(Waker::noop()));
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn connects_that_hang_are_not_taken_for_a_busy_pool_for_ever() {
+        let pool = Pool::<Client>::new(Arc::new(|| Box::pin(std::future::pending())), |client| client);
+        pool.set_reached(true);
+        pool.probe().await.unwrap();
+        tokio::time::sleep(MAX_STATEMENT_WAIT).await;
+        assert!(pool.probe().await.unwrap_err().is_unknown());
+    }
 }

@@ -3,6 +3,7 @@
 use super::{
     Opened,
     error::{for_retry, map_request_error},
+    keys,
     requests::{Requests, Step},
 };
 use ::redis::{Value, aio::ConnectionLike};
@@ -10,7 +11,7 @@ use leasehold_core::{
     FencedError,
     resource::{Access, Resource},
 };
-use std::fmt;
+use std::{fmt, sync::OnceLock};
 
 /// A Redis or Valkey database that terms open with `Term::open`, which returns an [`Opened`]. Cloning is as
 /// cheap as cloning the connection.
@@ -23,10 +24,12 @@ use std::fmt;
 /// server loses it, that term ends at its next write. [`retire`](super::retire()) removes both keys.
 ///
 /// The user needs `+eval +evalsha +get +set +getrange +setbit`, the commands of its writes, and access to
-/// these keys and to those of the data.
+/// these keys and to those of the data. With `+persist`, it can also delete at a server that is full.
 #[derive(Clone)]
 pub struct Database<C> {
     connection: C,
+    /// A key that never exists, on the server of the resource for which this value was opened.
+    probe_key: OnceLock<String>,
 }
 
 impl<C: ConnectionLike + Clone + Send + Sync + 'static> Database<C> {
@@ -36,7 +39,7 @@ impl<C: ConnectionLike + Clone + Send + Sync + 'static> Database<C> {
     /// The connection's timeouts apply, and a write that exceeds them is `Unknown`.
     #[must_use]
     pub fn new(connection: C) -> Self {
-        Self { connection }
+        Self { connection, probe_key: OnceLock::new() }
     }
 }
 
@@ -44,6 +47,7 @@ impl<C: ConnectionLike + Clone + Send + Sync + 'static> Resource for Database<C>
     type Handle = Opened<C>;
 
     async fn open(&self, access: Access) -> Result<Opened<C>, FencedError> {
+        self.probe_key.get_or_init(|| keys::requests_prefix(&access.mark().resource));
         let requests = Requests::new(self.connection.clone(), access);
         requests.update_record(Step::Open, 0).await?;
         Ok(Opened::new(requests))
@@ -54,7 +58,12 @@ impl<C: ConnectionLike + Clone + Send + Sync + 'static> Resource for Database<C>
     }
 
     async fn probe(&self) -> Result<(), FencedError> {
-        let reply = self.connection.clone().req_packed_command(&redis::cmd("PING")).await;
+        let command = match self.probe_key.get() {
+            // This write changes nothing, but a former primary refuses it.
+            Some(key) => redis::cmd("SET").arg(key).arg("").arg("XX").clone(),
+            None => redis::cmd("PING"),
+        };
+        let reply = self.connection.clone().req_packed_command(&command).await;
         reply.and_then(Value::extract_error).map(drop).map_err(|error| for_retry(map_request_error(error)))
     }
 }

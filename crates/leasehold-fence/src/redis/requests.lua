@@ -94,8 +94,18 @@ function steps.cancel()
   return {'spent'}
 end
 
--- A term cancels a write also after its token was refused.
-local done, reply = pcall(function() return step ~= 'cancel' and check() or steps[step]() end)
+-- A full server must still let a term free its memory, but take no new data and no new record.
+local function must_pass_full_server()
+  if step == 'write' then return ARGV[6] == 'DEL' or ARGV[6] == 'HDEL' end
+  return step ~= 'read' and read_record().term ~= ''
+end
+
+local done, reply = pcall(function()
+  -- The server applies maxmemory only to a script's first write. This one changes nothing, and is always allowed.
+  if must_pass_full_server() then redis.pcall('PERSIST', KEYS[2]) end
+  -- A term cancels a write also after its token was refused.
+  return step ~= 'cancel' and check() or steps[step]()
+end)
 if not done then reply = {'record', message_of(reply)} end
 -- A client of a Cluster looks for the new primary only if the whole script fails in this way.
 if (reply[1] == 'mark' or reply[1] == 'record') and is_from_replica(reply[2]) then

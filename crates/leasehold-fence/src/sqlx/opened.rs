@@ -13,7 +13,7 @@ use crate::postgres::{
 };
 use leasehold_core::{FencedError, resource::Request};
 use leasehold_postgres_locks::{CommitError, work::RELEASE};
-use sqlx::{AssertSqlSafe, Executor, PgConnection, PgPool, PgTransaction};
+use sqlx::{AssertSqlSafe, Connection, Executor, PgConnection, PgPool, PgTransaction};
 use std::{
     fmt,
     ops::{Deref, DerefMut},
@@ -95,6 +95,11 @@ impl fmt::Debug for Opened {
 ///
 /// Do not send `COMMIT` or `ROLLBACK` yourself: later statements would not be fenced, and nobody would settle
 /// that commit. You may nest transactions of sqlx, which are savepoints.
+///
+/// # Panics
+/// If a nested `begin` fails or is dropped, sqlx rolls this transaction back. A later `&mut *tx` panics,
+/// because its statement would commit without the fence. A function that has borrowed the connection escapes
+/// that check, and must return at once.
 #[must_use = "dropping a transaction rolls it back"]
 pub struct Transaction {
     guard: TransactionGuard,
@@ -108,6 +113,9 @@ impl Transaction {
     /// Like [`postgres::Transaction::commit`](crate::postgres::Transaction::commit), with this module's
     /// [`sql_state`](super::sql_state).
     pub async fn commit(self) -> Result<(), FencedError> {
+        if !self.is_in_transaction() {
+            return Err(FencedError::unknown(CommitError::Ended));
+        }
         self.request.send(commit(self.guard)).await
     }
 
@@ -149,6 +157,10 @@ impl Deref for Transaction {
 
 impl DerefMut for Transaction {
     fn deref_mut(&mut self) -> &mut PgConnection {
+        assert!(
+            self.is_in_transaction(),
+            "a nested `begin` has failed or was dropped, so sqlx has rolled this transaction back; begin a new one"
+        );
         self.guard.get_mut()
     }
 }

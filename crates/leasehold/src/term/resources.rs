@@ -41,7 +41,10 @@ impl Term {
     /// Opening and later requests wait for a resource that cannot be reached, and log a warning. If only this
     /// replica cannot reach it, an election or a group hands its work to another. Holds and scheduled jobs
     /// cannot hand over, so each of their waits fails after a minute. In a stop, waits fail halfway to its
-    /// deadline.
+    /// deadline. Under a [`LeaderGuard`](crate::LeaderGuard), the work moves only when you then drop the guard.
+    ///
+    /// An election or a group keeps `resource` for up to an hour after the term, to probe it. So anything that
+    /// must close with the term belongs in the handle, or in an [actor](Self::open_actor).
     ///
     /// # Errors
     /// * [`FencedError::Stale`] if the resource has accepted a higher token. The next term gets one above it.

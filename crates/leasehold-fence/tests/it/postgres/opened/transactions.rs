@@ -150,3 +150,18 @@ async fn a_mistake_in_the_setup_fails_with_its_remedy(stage: Stage<'_>) {
         assert_fails(&url, "leasehold doctor --migrate").await;
     }
 }
+
+#[cfg(feature = "sqlx")]
+#[tokio::test]
+#[ignore = "needs PostgreSQL"]
+#[should_panic = "sqlx has rolled this transaction back"]
+async fn no_statement_runs_unfenced_after_a_nested_begin_has_failed() {
+    let server = Postgres::new().start().await.unwrap();
+    let stage = Stage::new(&server, server.addr(), Adapter::Sqlx).await;
+    let (_guard, ledger) = stage.open(&stage.pool(1)).await;
+    let mut tx = ledger.begin().await.unwrap();
+    tx.sql("SELECT 1 / 0").await.unwrap_err();
+    let super::clients::Tx::Sqlx(outer) = &mut tx else { unreachable!() };
+    sqlx::Connection::begin(&mut ***outer).await.unwrap_err();
+    tx.sql("SELECT 1").await.unwrap();
+}

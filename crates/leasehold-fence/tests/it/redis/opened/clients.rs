@@ -2,7 +2,10 @@
 
 use super::{LIST, Setup, list, open};
 use crate::{holder::Holder, redis::connect};
-use leasehold_core::{FencedError, resource::Resource};
+use leasehold_core::{
+    FencedError,
+    resource::{Access, Resource},
+};
 use leasehold_fence::redis::{Database, FencedScript, Opened};
 use leasehold_testkit::{
     faults::{Framing, Proxy},
@@ -135,4 +138,38 @@ async fn a_cluster_applies_each_write_once() {
         matches!(error, FencedError::Failed(_)) && error.to_string().contains("same hash tag"),
         "{error}"
     );
+}
+
+#[tokio::test]
+#[ignore = "needs Redis"]
+async fn a_former_primary_fails_the_probe() {
+    struct Probed(Database<ConnectionManager>);
+
+    impl Resource for Probed {
+        type Handle = Database<ConnectionManager>;
+
+        async fn open(&self, access: Access) -> Result<Self::Handle, FencedError> {
+            self.0.open(access).await.map(|_| self.0.clone())
+        }
+    }
+
+    let Setup { server, holder, .. } = Setup::new().await;
+    let database =
+        holder.term().open("d", Probed(Database::new(manager(server.addr()).await))).await.unwrap();
+    database.probe().await.unwrap();
+    let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    server.cli(&["REPLICAOF", "127.0.0.1", &silent.local_addr().unwrap().port().to_string()]);
+    assert!(database.probe().await.unwrap_err().is_unknown());
+}
+
+#[tokio::test]
+#[ignore = "needs Redis"]
+async fn a_full_server_refuses_new_data_and_lets_the_next_term_delete() {
+    let Setup { server, data, holder: _holder, .. } = Setup::new().await;
+    data.list_push(LIST, 1).await.unwrap();
+    server.cli(&["CONFIG", "SET", "maxmemory", "1"]);
+    assert!(matches!(data.list_push(LIST, 2).await, Err(FencedError::Failed(_))));
+    let next = Holder::with_token(2).await;
+    let data = open(&next, manager(server.addr()).await).await;
+    assert!(within(data.delete(LIST)).await.unwrap());
 }
