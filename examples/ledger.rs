@@ -135,13 +135,15 @@ impl Actor for Copier {
 impl Copier {
     /// Copies records from the stored offset on, until the term is asked to stop.
     async fn copy(&self, ledger: &Opened<Object>) -> Result<(), BoxError> {
-        let mut offset = timeout(TRANSACTION_TIMEOUT, self.read_offset(ledger)).await??;
+        let mut offset = self.read_offset(ledger).await?;
         loop {
             let cents = tokio::select! {
                 cents = self.fetch(offset) => cents,
                 _ = self.term.quiescing() => return Ok(()),
             };
-            timeout(TRANSACTION_TIMEOUT, self.commit(ledger, offset, cents)).await??;
+            // The wait for a busy pool must not use up the time of the transaction.
+            let tx = ledger.begin().await?;
+            timeout(TRANSACTION_TIMEOUT, self.commit(tx, offset, cents)).await??;
             println!("shard {} has entered record {offset}", self.shard);
             offset += 1;
         }
@@ -149,7 +151,7 @@ impl Copier {
 
     async fn read_offset(&self, ledger: &Opened<Object>) -> Result<i64, BoxError> {
         let tx = ledger.begin().await?;
-        Ok(tx.query_one(READ_OFFSET, &[&self.shard]).await?.get(0))
+        Ok(timeout(TRANSACTION_TIMEOUT, tx.query_one(READ_OFFSET, &[&self.shard])).await??.get(0))
     }
 
     /// Stands for a feed that can be read from any offset, such as a partition of Kafka.
@@ -158,8 +160,12 @@ impl Copier {
         100 * self.shard + offset % 100
     }
 
-    async fn commit(&self, ledger: &Opened<Object>, offset: i64, cents: i64) -> Result<(), BoxError> {
-        let tx = ledger.begin().await?;
+    async fn commit(
+        &self,
+        tx: postgres::Transaction<Object>,
+        offset: i64,
+        cents: i64,
+    ) -> Result<(), BoxError> {
         tx.execute(ADD_ENTRY, &[&self.shard, &offset, &cents, &i64::from(self.term.fence())]).await?;
         tx.execute(SAVE_OFFSET, &[&self.shard, &(offset + 1)]).await?;
         Ok(tx.commit().await?)
