@@ -16,12 +16,8 @@ use super::{
     HolderMsg,
     term::{HeldTerm, StopRequest},
 };
-use crate::{departure::Departure, stop_plan::StopPlan, unfit::Unfit};
-use leasehold_core::{
-    LostCause, Moment,
-    sync::{AbortOnDrop, spawn_on},
-    term_end::Phase,
-};
+use crate::{stop_plan::StopPlan, unfit::Unfit};
+use leasehold_core::{LostCause, Moment, sync::spawn_on, term_end::Phase};
 use std::time::Duration;
 use tokio::{
     sync::watch,
@@ -32,16 +28,6 @@ use tokio::{
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// The pause before a warning or a step-down is repeated.
 const REPEAT_AFTER: Duration = Duration::from_secs(60);
-
-/// What a holder remembers for the case that a guard is late.
-#[derive(Default)]
-pub(super) struct LateGuards {
-    /// Whether the election or hold is stopping, so that the term cannot continue.
-    pub(super) is_stopping: bool,
-    /// The latest request to step down.
-    pub(super) step_down: Option<Box<Departure>>,
-    timer: Option<AbortOnDrop>,
-}
 
 /// The wait for the guards of a term that has ended.
 #[derive(Debug, Clone, Copy)]

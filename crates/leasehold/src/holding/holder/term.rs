@@ -11,12 +11,13 @@
 //! in `docs/invariants.md`.
 
 use super::{
-    HolderArgs, HolderMsg, Settings, TermEvent, TermReport, late_guards::LateGuards, observers::Observers,
-    proposals::Proposals, settings::EndKind, worker::HeldWorker,
+    HolderArgs, HolderMsg, Settings, TermEvent, TermReport, observers::Observers, proposals::Proposals,
+    settings::EndKind, worker::HeldWorker,
 };
 use crate::{
     client::{messenger::MessengerMsg, store_client::ReleaseRequest, watcher::WatcherMsg},
     context::Context,
+    departure::Departure,
     health::Health,
     holding::renewer::{
         KillOnDrop, Renewer, RenewerArgs, RenewerCommand, RenewerEvent, RenewerMsg, WorkerCell,
@@ -35,7 +36,7 @@ use crate::{
 use leasehold_core::{
     Claim, LeaseRecord, LostCause, Moment, Predecessor, Release, ReleaseOptions, ReplicaId, Standing,
     TraceContext,
-    sync::spawn_on,
+    sync::{AbortOnDrop, spawn_on},
     term_end::{Action, Event, Phase, TermEnd},
 };
 use ractor::{Actor, ActorCell, SpawnErr};
@@ -96,6 +97,16 @@ pub(super) struct StopRequest {
 struct ReleaseState {
     options: ReleaseOptions,
     answer: Option<Release>,
+}
+
+/// What a holder remembers for the case that a guard is late.
+#[derive(Default)]
+pub(super) struct LateGuards {
+    /// Whether the election or hold is stopping, so that the term cannot continue.
+    pub(super) is_stopping: bool,
+    /// The latest request to step down.
+    pub(super) step_down: Option<Box<Departure>>,
+    pub(super) timer: Option<AbortOnDrop>,
 }
 
 impl HeldTerm {
