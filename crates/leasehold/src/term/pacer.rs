@@ -8,7 +8,7 @@
 
 mod pause;
 
-use leasehold_core::sync::lock;
+use leasehold_core::{BootClock, Clock, sync::lock};
 use std::{
     future::poll_fn,
     pin::{Pin, pin},
@@ -87,8 +87,9 @@ impl Pacer {
 
         let started_at = Instant::now();
         ready!(self.poll_ready(context, started_at, is_stopping));
+        let real_start = BootClock.now();
         let poll_result = poll(context);
-        self.on_polled(started_at, poll_result.is_ready());
+        self.on_polled(started_at, BootClock.now().since(real_start), poll_result.is_ready());
         poll_result
     }
 
@@ -118,9 +119,10 @@ impl Pacer {
     }
 
     /// Updates the time slice and the batch after a timed poll. A long one also counts towards the thread's pause.
-    fn on_polled(&self, started_at: Instant, is_ready: bool) {
+    fn on_polled(&self, started_at: Instant, real_time: Duration, is_ready: bool) {
         let now = Instant::now();
-        let poll_time = now - started_at;
+        // A test can advance a paused clock within a poll, which keeps no thread busy.
+        let poll_time = real_time.min(now - started_at);
         let mut state = lock(&self.state);
         if poll_time >= LONG_POLL {
             state.last_long_poll = Some(now);
