@@ -9,8 +9,7 @@ include!(concat!(env!("OUT_DIR"), "/examples.rs"));
 mod store;
 
 #[cfg(test)]
-#[path = "recipes/jobs.rs"]
-mod jobs;
+mod recipes;
 
 #[test]
 fn the_page_about_drivers_shows_the_one_that_is_tested() {

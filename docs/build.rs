@@ -1,6 +1,8 @@
-//! Makes a doctest of each Rust block in the README and in the book. `contributing/README.md` explains the scaffolds.
+//! Makes a doctest of each Rust block in the README and in the book, and a file of each recipe.
+//! `contributing/README.md` explains scaffolds and recipes.
 
 use std::{
+    collections::HashSet,
     env,
     error::Error,
     fmt::Write,
@@ -10,6 +12,9 @@ use std::{
 
 /// The line of a scaffold that the example replaces.
 const PLACE: &str = "// The example goes here.\n";
+
+/// The files whose API documentation has recipes.
+const SOURCES: &[&str] = &[];
 
 type Result<T = ()> = std::result::Result<T, Box<dyn Error>>;
 
@@ -23,10 +28,23 @@ fn main() -> Result {
     collect_pages(Path::new("."), &mut pages)?;
     pages.sort();
     let mut tests = String::new();
+    let mut recipes = HashSet::new();
     for page in pages {
-        add_examples(&page, &mut tests).map_err(|error| format!("{}: {error}", page.display()))?;
+        let text = fs::read_to_string(&page)?;
+        add_examples(&page, &text, &mut tests)
+            .and_then(|()| write_recipes(&text, &mut recipes))
+            .map_err(|error| format!("{}: {error}", page.display()))?;
     }
-    Ok(fs::write(Path::new(&env::var("OUT_DIR")?).join("examples.rs"), tests)?)
+    for source in SOURCES {
+        println!("cargo::rerun-if-changed={source}");
+        let text = printed_documentation(&fs::read_to_string(source)?);
+        write_recipes(&text, &mut recipes).map_err(|error| format!("{source}: {error}"))?;
+    }
+    write_output("examples.rs", &tests)
+}
+
+fn write_output(name: &str, text: &str) -> Result {
+    Ok(fs::write(Path::new(&env::var("OUT_DIR")?).join(name), text)?)
 }
 
 fn collect_pages(folder: &Path, pages: &mut Vec<PathBuf>) -> Result {
@@ -42,22 +60,18 @@ fn collect_pages(folder: &Path, pages: &mut Vec<PathBuf>) -> Result {
 }
 
 /// Each example becomes the documentation of a module, whose name has the page and the line.
-fn add_examples(page: &Path, tests: &mut String) -> Result {
+fn add_examples(page: &Path, text: &str, tests: &mut String) -> Result {
     let name = page.with_extension("").to_string_lossy().to_lowercase();
     let name = name.trim_start_matches(['.', '/']).replace(|c: char| !c.is_ascii_alphanumeric(), "_");
-    let text = fs::read_to_string(page)?;
     let lines: Vec<_> = text.lines().collect();
     for (at, line) in lines.iter().enumerate() {
         let fence = line.trim();
         if !fence.starts_with("```rust") || fence == "```rust,ignore" {
             continue;
         }
-        let block = lines[at + 1..].iter().take_while(|line| line.trim() != "```");
-        let mut code: String = block.flat_map(|line| [line, "\n"]).collect();
-        if let Some(recipe) = lines[..at].last().and_then(|line| annotation(line, "recipe")) {
-            fs::write(Path::new(&env::var("OUT_DIR")?).join(format!("recipe-{recipe}.rs")), &code)?;
-        }
-        if let Some(scaffold) = lines[..at].last().and_then(|line| scaffold_named_by(line)) {
+        let mut code = block_at(&lines, at);
+        if let Some(scaffold) = annotation(&lines[..at], "scaffold") {
+            let scaffold = format!("scaffolds/{scaffold}.rs");
             let around = fs::read_to_string(&scaffold).map_err(|error| format!("{scaffold}: {error}"))?;
             let (before, after) =
                 around.split_once(PLACE).ok_or_else(|| format!("{scaffold} lacks the line {PLACE:?}"))?;
@@ -69,11 +83,39 @@ fn add_examples(page: &Path, tests: &mut String) -> Result {
     Ok(())
 }
 
-fn scaffold_named_by(line: &str) -> Option<String> {
-    Some(format!("scaffolds/{}.rs", annotation(line, "scaffold")?))
+/// Writes each recipe as it is printed, and as one expression, since `include!` takes no statements.
+fn write_recipes(text: &str, names: &mut HashSet<String>) -> Result {
+    let lines: Vec<_> = text.lines().collect();
+    for at in (0..lines.len()).filter(|&at| lines[at].trim().starts_with("```")) {
+        let Some(recipe) = annotation(&lines[..at], "recipe") else { continue };
+        let (name, value) = recipe.split_once(" -> ").unwrap_or((recipe, ""));
+        if !names.insert(name.to_owned()) {
+            return Err(format!("another recipe has the name {name}").into());
+        }
+        let code = block_at(&lines, at);
+        write_output(&format!("recipe-{name}.rs"), &code)?;
+        write_output(&format!("recipe-{name}.block.rs"), &format!("{{\n{code}{value}\n}}"))?;
+    }
+    Ok(())
 }
 
-/// Returns the name in a line `<!-- KIND: NAME -->`.
-fn annotation<'a>(line: &'a str, kind: &str) -> Option<&'a str> {
-    line.trim().strip_prefix(&format!("<!-- {kind}: "))?.strip_suffix(" -->")
+/// Returns the documentation comments of a source file, without the lines that rustdoc hides in examples.
+fn printed_documentation(source: &str) -> String {
+    let comments = source.lines().map(str::trim_start);
+    let comments = comments.filter_map(|line| line.strip_prefix("///").or_else(|| line.strip_prefix("//!")));
+    let printed = comments.filter(|line| line.trim() != "#" && !line.trim_start().starts_with("# "));
+    printed.flat_map(|line| [line, "\n"]).collect()
+}
+
+/// Returns the code of the block that the line `at` opens.
+fn block_at(lines: &[&str], at: usize) -> String {
+    let block = lines[at + 1..].iter().take_while(|line| line.trim() != "```");
+    block.flat_map(|line| [line, "\n"]).collect()
+}
+
+/// Returns the name in a line `<!-- KIND: NAME -->`, among the comments with which `lines` end.
+fn annotation<'a>(lines: &[&'a str], kind: &str) -> Option<&'a str> {
+    let mut comments =
+        lines.iter().rev().map_while(|line| line.trim().strip_prefix("<!-- ")?.strip_suffix(" -->"));
+    comments.find_map(|comment| comment.strip_prefix(kind)?.strip_prefix(": "))
 }

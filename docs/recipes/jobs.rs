@@ -4,8 +4,8 @@ use leasehold::schedule::Slot;
 use leasehold_testkit::postgres::{Postgres, PostgresServer};
 use sqlx::PgPool;
 
-include!(concat!(env!("OUT_DIR"), "/recipe-billing.rs"));
-include!(concat!(env!("OUT_DIR"), "/recipe-import.rs"));
+recipe!("billing");
+recipe!("import");
 
 /// Creates a job's tables, with row 1 in `source`. An insert into `target` ends by waiting for advisory lock 1.
 async fn start(source: &str, target: &str) -> (PostgresServer, PgPool) {

@@ -1,0 +1,25 @@
+//! Runs the blocks that promise something about data, as they are printed and under faults.
+//! `contributing/README.md` explains how a page marks them.
+
+/// Includes a recipe that consists of items.
+macro_rules! recipe {
+    ($name:literal) => {
+        include!(concat!(env!("OUT_DIR"), "/recipe-", $name, ".rs"));
+    };
+}
+
+/// Includes a recipe that consists of statements, as one expression.
+macro_rules! recipe_block {
+    ($name:literal) => {
+        include!(concat!(env!("OUT_DIR"), "/recipe-", $name, ".block.rs"))
+    };
+}
+
+/// Returns the text of a recipe.
+macro_rules! recipe_text {
+    ($name:literal) => {
+        include_str!(concat!(env!("OUT_DIR"), "/recipe-", $name, ".rs"))
+    };
+}
+
+mod jobs;
