@@ -3,7 +3,8 @@
 //!
 //! To test a store, start with [`conformance`](mod@conformance). To test a resource that checks fencing
 //! tokens, use [`fenced_resource!`]. To test an application under faults, wrap its store in a
-//! [`FaultyStore`], or connect it through a [`Proxy`].
+//! [`FaultyStore`], or connect it through a [`Proxy`]. To test its writes beside a second writer, use an
+//! [`Interruption`].
 //!
 //! The launchers, `process` and `needs` exist only on Unix. The rest also builds for Windows.
 //!
@@ -13,6 +14,7 @@
 //! * [`fenced`](mod@fenced): the contract of a fenced resource as tests, for authors of adapters.
 //! * [`faults`]: injects faults between a program and its store, in process or on the wire.
 //! * [`history`]: event logs, and the invariants checked over them.
+//! * [`interruption`]: drops or pauses a future at each of its awaits, and runs a rival meanwhile.
 //! * `kubernetes` (needs the feature of that name): a fake API server for `Lease` objects.
 //! * [`needs`]: the programs and privileges that a test needs, and where programs are found.
 //! * [`outages`](mod@outages): the server failures that a store must survive, as tests.
@@ -44,6 +46,7 @@ pub mod haproxy;
 pub mod history;
 #[doc(hidden)]
 pub mod holders;
+pub mod interruption;
 #[cfg(unix)]
 pub mod kube_apiserver;
 #[cfg(feature = "kubernetes")]
@@ -69,4 +72,5 @@ pub mod zookeeper;
 
 pub use clock::RuntimeClock;
 pub use faults::{Fault, Faults, FaultyStore, Proxy};
+pub use interruption::Interruption;
 pub use stepper::Stepper;
