@@ -17,6 +17,7 @@ case ${1-} in
   prune) exec leasehold run repo --ttl 1m -- "$0" fenced sweep ;;
 
   # The steps below run under the lease. This one refuses a host that was paused until a later holder had begun.
+  # It does not stop a step that is paused after this check.
   fenced)
     shift
     exec leasehold fence check files "$LEASEHOLD_FENCE" -- "$0" "$@"

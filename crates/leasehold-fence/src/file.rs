@@ -27,7 +27,8 @@
 //! All I/O blocks the thread. During a term, use `Term::spawn_blocking`, so that the release of the lease
 //! waits for the write: `term.spawn_blocking(move |_| ledger.append(&grant, line))`.
 //!
-//! Shell scripts can check tokens with the command `leasehold fence check`.
+//! Shell scripts have only `leasehold fence check`, which does not stop a command that is paused after the
+//! check.
 //!
 //! # What is guaranteed
 //! * After a write under one fencing token, no write under a lower token is made, by any process on any host

@@ -386,6 +386,8 @@ pub enum Fence {
     /// Accept a fencing token for a resource, or refuse it if a higher one was accepted before.
     ///
     /// With a command, other writers are kept out while it runs. The sharers of one term pass together.
+    ///
+    /// The resource itself does not check the token. A command that is paused after the check can still write late.
     #[command(after_help = exit::FENCE_CHECK_HELP)]
     Check(FenceCheck),
     /// Make all later tokens of a lease higher than TOKEN, as after a move to another store.

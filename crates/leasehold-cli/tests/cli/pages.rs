@@ -1,4 +1,6 @@
-//! The commands of the runbook and of the page on upgrades, as they are printed there.
+//! The commands of the runbook, of the page on upgrades and of the guide, as they are printed there.
+
+mod guide;
 
 use crate::launch::{Store, block_on, leasehold, output, succeeds};
 use leasehold_testkit::{
