@@ -1,5 +1,6 @@
 //! An HTTP service that takes a lock in each request. Start two, post to both, and stop one with Ctrl-C: no
-//! deposit is lost, and no open request fails.
+//! deposit is lost, and no open request fails. A client gives each deposit an id, and may repeat it after any
+//! error: it counts once.
 //!
 //! `cargo run -p switching --bin wallets redis://127.0.0.1`
 //!
@@ -15,10 +16,14 @@ use axum::{
     routing::post,
 };
 use leasehold::{HoldError, LeaseGuard, Node, shutdown::Signals};
-use leasehold_fence::redis::{Database, Opened};
+use leasehold_fence::redis::{Database, FencedScript, Opened};
 use redis::aio::{ConnectionManager, ConnectionManagerConfig};
 use std::time::Duration;
 use tokio::{net::TcpListener, sync::oneshot, time::timeout};
+
+/// Writes the balance together with the deposit's receipt. For a week, that shows a repeated deposit as made.
+const SAVE: &str =
+    "redis.call('MSET', KEYS[1], ARGV[1], KEYS[2], ARGV[1]); redis.call('EXPIRE', KEYS[2], 604800)";
 
 #[tokio::main]
 async fn main() -> anyhow::Result<()> {
@@ -31,9 +36,9 @@ async fn main() -> anyhow::Result<()> {
     let redis = Database::new(redis::Client::open(url)?.get_connection_manager_with_config(config).await?);
 
     let app =
-        Router::new().route("/{owner}", post(deposit)).with_state(Wallets { node: node.clone(), redis });
+        Router::new().route("/{owner}/{id}", post(deposit)).with_state(Wallets { node: node.clone(), redis });
     let listener = TcpListener::bind("127.0.0.1:0").await?;
-    println!("try: curl --json 5 {}/ada", listener.local_addr()?);
+    println!("try: curl --json 5 {}/ada/1", listener.local_addr()?);
     let (stop, stopping) = oneshot::channel::<()>();
     let server = axum::serve(listener, app).with_graceful_shutdown(async { _ = stopping.await });
     let server = tokio::spawn(server.into_future());
@@ -49,15 +54,12 @@ async fn main() -> anyhow::Result<()> {
 
 async fn deposit(
     State(wallets): State<Wallets>,
-    Path(owner): Path<String>,
+    Path((owner, id)): Path<(String, u64)>,
     Json(amount): Json<u64>,
 ) -> Result<String, AppError> {
-    // Opening waits out an outage of Redis, so the request needs a limit of its own.
-    let mut wallet =
-        timeout(Duration::from_secs(15), wallets.open(&owner)).await.context("Redis is away")??;
-    let balance = wallet.balance.checked_add(amount).context("the wallet is full")?;
-    wallet.balance = balance;
-    wallet.save().await?;
+    let deposit = async { wallets.open(owner).await?.deposit(id, amount).await };
+    // Opening and reading wait out an outage of Redis, so the request needs a limit of its own.
+    let balance = timeout(Duration::from_secs(15), deposit).await.context("Redis is away")??;
     Ok(format!("{balance}\n"))
 }
 
@@ -69,31 +71,37 @@ struct Wallets {
 
 /// A wallet that no other request can open. An early return drops it, which releases its lock.
 struct OpenWallet {
-    key: String,
-    balance: u64,
+    owner: String,
     data: Opened<ConnectionManager>,
     lock: LeaseGuard,
 }
 
 impl Wallets {
-    async fn open(&self, owner: &str) -> anyhow::Result<OpenWallet> {
+    async fn open(&self, owner: String) -> anyhow::Result<OpenWallet> {
         let lock = self.node.lease(format!("wallet/{owner}")).wait(Duration::from_secs(5)).acquire().await?;
         // From here on, Redis refuses the write of a former holder that was paused.
         let data = lock.term().open("wallets", self.redis.clone()).await?;
-        let key = format!("{{wallets}}:{owner}");
-        let balance: Option<u64> = data.get(&key).await?;
-        Ok(OpenWallet { key, balance: balance.unwrap_or(0), data, lock })
+        Ok(OpenWallet { owner, data, lock })
     }
 }
 
 impl OpenWallet {
-    async fn save(self) -> anyhow::Result<()> {
-        self.data.set(&self.key, self.balance).await?;
-        // The deposit is made, so an error must not invite the client to repeat it.
+    /// Returns the balance right after this deposit.
+    async fn deposit(self, id: u64, amount: u64) -> anyhow::Result<u64> {
+        // The client chooses the owner, so a prefix keeps it away from the other keys, such as the marks.
+        let wallet = format!("{{wallets}}:balance:{}", self.owner);
+        let receipt = format!("{{wallets}}:receipt:{id}:{}", self.owner);
+        if let Some(balance) = self.data.get(&receipt).await? {
+            return Ok(balance);
+        }
+        let before: Option<u64> = self.data.get(&wallet).await?;
+        let balance = before.unwrap_or(0).checked_add(amount).context("the wallet is full")?;
+        self.data.run(&FencedScript::new(SAVE), &[wallet, receipt], &[balance]).await?;
+        // The deposit is made, so the request succeeds in any case.
         if let Err(error) = self.lock.release().await {
             eprintln!("the lock was not released: {error}");
         }
-        Ok(())
+        Ok(balance)
     }
 }
 
@@ -110,9 +118,8 @@ impl IntoResponse for AppError {
         let status = match self.0.downcast_ref::<HoldError>() {
             Some(error) if error.is_busy() => StatusCode::CONFLICT,
             Some(HoldError::Config(_)) => StatusCode::BAD_REQUEST,
-            // Nothing was written, so the client may try again.
-            Some(error) if !error.is_unknown() => StatusCode::SERVICE_UNAVAILABLE,
-            _ => StatusCode::INTERNAL_SERVER_ERROR,
+            Some(_) => StatusCode::SERVICE_UNAVAILABLE,
+            None => StatusCode::INTERNAL_SERVER_ERROR,
         };
         eprintln!("a request has failed: {:#}", self.0);
         status.into_response()

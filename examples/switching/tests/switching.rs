@@ -2,6 +2,9 @@
 
 #![allow(clippy::unwrap_used, reason = "a test panics by design, in its helpers too")]
 
+#[path = "switching/faults.rs"]
+mod faults;
+
 use leasehold::Node;
 use leasehold_testkit::{
     kube_apiserver::KubeApiServer,
@@ -18,14 +21,16 @@ use tokio::{
 /// Also returns its address.
 async fn start_wallets(store: &str) -> (Process, String) {
     let mut replica = Process::spawn(Command::new(env!("CARGO_BIN_EXE_wallets")).arg(store)).unwrap();
-    let address = replica.line("curl", PATIENCE).await.rsplit([' ', '/']).nth(1).unwrap().to_owned();
+    let address = replica.line("curl", PATIENCE).await.rsplit([' ', '/']).nth(2).unwrap().to_owned();
     (replica, address)
 }
 
 /// Returns when the server has accepted the request, and waits for its body.
-async fn begin_deposit(address: &str) -> TcpStream {
-    let head = "POST /ada HTTP/1.1\r\nConnection: close\r\nContent-Type: application/json\r\nContent-Length: 1\r\n\
-                Expect: 100-continue\r\n\r\n";
+async fn begin_deposit(address: &str, id: usize) -> TcpStream {
+    let head = format!(
+        "POST /ada/{id} HTTP/1.1\r\nConnection: close\r\nContent-Type: application/json\r\nContent-Length: 1\r\n\
+         Expect: 100-continue\r\n\r\n"
+    );
     let mut socket = TcpStream::connect(address).await.unwrap();
     socket.write_all(head.as_bytes()).await.unwrap();
     within(socket.read_exact(&mut [0; b"HTTP/1.1 100 Continue\r\n\r\n".len()])).await.unwrap();
@@ -46,7 +51,7 @@ async fn a_stop_fails_no_open_request_and_loses_no_deposit() {
     let (_staying, second) = start_wallets(&redis.url()).await;
     let mut open = Vec::new();
     for address in [&first, &second].repeat(5) {
-        open.push(finish_deposit(begin_deposit(address).await));
+        open.push(finish_deposit(begin_deposit(address, open.len()).await));
     }
     leaving.signal(Signal::TERM);
     leaving.line("stopping", PATIENCE).await;
@@ -65,7 +70,7 @@ async fn a_wallet_that_stays_locked_is_a_conflict() {
     let (_replica, address) = start_wallets(&redis.url()).await;
     let node = Node::connect(&redis.url()).await.unwrap();
     let _lock = node.lease("wallet/ada").ttl(TTL).acquire().await.unwrap();
-    let answer = finish_deposit(begin_deposit(&address).await).await;
+    let answer = finish_deposit(begin_deposit(&address, 1).await).await;
     assert!(answer.starts_with("HTTP/1.1 409"), "{answer}");
 }
 
