@@ -50,7 +50,8 @@ async fn run(args: Args) -> Result<(), BoxError> {
     let mut client = pool.get().await?;
     postgres::install_marks(&mut client, &"leasehold".try_into()?).await?;
     drop(client);
-    let db = Database::new(pool, async |pool| pool.get().await, |connection| connection);
+    let db = Database::new(pool, async |pool| pool.get().await, |connection| connection)
+        .discard_with(|connection| drop(Object::take(connection)));
 
     let node = Node::connect(&args.store).await?;
     let finished =

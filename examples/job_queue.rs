@@ -8,7 +8,7 @@
 
 use clap::Parser;
 use leasehold::{BoxError, ReplicaId};
-use leasehold_postgres_locks::{ClaimError, ClaimTable, exclusive};
+use leasehold_postgres_locks::{ClaimError, ClaimTable, MAX_CLAIM_TTL, exclusive};
 use std::{process::ExitCode, time::Duration};
 use tokio::{task::JoinSet, time::sleep};
 use tokio_postgres::{Client, NoTls};
@@ -45,6 +45,9 @@ async fn main() -> ExitCode {
 }
 
 async fn run(args: Args) -> Result<(), BoxError> {
+    if !(Duration::from_millis(1)..=MAX_CLAIM_TTL).contains(&args.ttl) {
+        return Err(ClaimError::Ttl(args.ttl).into());
+    }
     let mut db = connect(&args.store).await?;
     // Under a lock, because PostgreSQL fails if two sessions create one table at the same time.
     exclusive(&mut db, "job-queue-tables", async |tx| tx.batch_execute(TABLES).await).await?;
@@ -53,13 +56,23 @@ async fn run(args: Args) -> Result<(), BoxError> {
 
     let mut workers: JoinSet<_> = (0..args.workers).map(|_| work(args.clone())).collect();
     while let Some(ended) = workers.join_next().await {
-        ended??;
+        ended?;
     }
     Ok(())
 }
 
-async fn work(args: Args) -> Result<(), BoxError> {
+/// A `Client` never reconnects. The claim of a job that an error has interrupted expires.
+async fn work(args: Args) {
+    while let Err(error) = work_on_one_connection(&args).await {
+        eprintln!("a worker will connect again: {error}");
+        sleep(Duration::from_secs(1)).await;
+    }
+}
+
+async fn work_on_one_connection(args: &Args) -> Result<(), BoxError> {
     let (mut db, me) = (connect(&args.store).await?, ReplicaId::generate());
+    // If this process is paused in a transaction, the server frees its job after the ttl.
+    db.batch_execute(&format!("SET idle_in_transaction_session_timeout = {}", args.ttl.as_millis())).await?;
     let jobs = ClaimTable::<i64>::new("job_queue_example.job".try_into()?, "id".try_into()?)
         .ready("done_at IS NULL")
         .order("id")
@@ -77,11 +90,13 @@ async fn work(args: Args) -> Result<(), BoxError> {
         // The work, outside of any transaction. If it can take longer than the ttl, call `jobs.renew` meanwhile.
         sleep(Duration::from_millis(20)).await;
 
-        // One transaction writes the result and finishes the job, unless another worker has taken it over.
+        // One transaction finishes the job and writes its result. `finish` comes first, because it locks the job:
+        // otherwise each worker in turn could take it over from a paused one, and wait for that one's insert.
         let (job, tx) = (claim.key, db.transaction().await?);
-        tx.execute("INSERT INTO job_queue_example.result VALUES ($1, $2)", &[&job, &me.as_str()]).await?;
         match jobs.finish(&tx, &claim).await {
             Ok(()) => {
+                tx.execute("INSERT INTO job_queue_example.result VALUES ($1, $2)", &[&job, &me.as_str()])
+                    .await?;
                 tx.commit().await?;
                 println!("finished job {job} under fence token {}", claim.fence);
             }

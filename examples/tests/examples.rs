@@ -2,6 +2,8 @@
 
 #![allow(clippy::unwrap_used, reason = "a test panics by design, in its helpers too")]
 
+#[path = "examples/interrupted.rs"]
+mod interrupted;
 #[path = "examples/ledger.rs"]
 mod ledger;
 
@@ -253,7 +255,18 @@ async fn each_night_is_marked_and_billed_once_over_a_crash() {
     first.line("billed", PATIENCE).await;
     drop(first);
     finish(start("nightly_invoices", &["--ttl=180s", "--store", STORE, "--nights=2"], &dir)).await;
+    assert_each_night_is_billed_once(&dir);
+}
 
+#[tokio::test]
+async fn two_replicas_bill_each_night_once() {
+    let dir = tempdir().unwrap();
+    let replica = || finish(start("nightly_invoices", &["--ttl=180s", "--store", STORE, "--nights=2"], &dir));
+    tokio::join!(replica(), replica());
+    assert_each_night_is_billed_once(&dir);
+}
+
+fn assert_each_night_is_billed_once(dir: &TempDir) {
     let db = rusqlite::Connection::open(dir.path().join("billing.db")).unwrap();
     let number = |query| db.query_row(query, [], |row| row.get::<_, i64>(0)).unwrap();
     let nights = number("SELECT max(unixepoch(night)) - min(unixepoch(night)) + 1 FROM invoice");
