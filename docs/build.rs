@@ -14,7 +14,16 @@ use std::{
 const PLACE: &str = "// The example goes here.\n";
 
 /// The files whose API documentation has recipes.
-const SOURCES: &[&str] = &[];
+const SOURCES: &[&str] = &[
+    "../crates/leasehold-fence/src/idempotent.rs",
+    "../crates/leasehold-fence/src/postgres/database.rs",
+    "../crates/leasehold-fence/src/postgres/marks.rs",
+    "../crates/leasehold-fence/src/postgres/once.rs",
+    "../crates/leasehold-fence/src/redis.rs",
+    "../crates/leasehold-fence/src/sqlite/once.rs",
+    "../crates/leasehold-fence/src/sqlx.rs",
+    "../crates/leasehold-fence/src/sqlx/opened.rs",
+];
 
 type Result<T = ()> = std::result::Result<T, Box<dyn Error>>;
 

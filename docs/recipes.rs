@@ -1,6 +1,8 @@
 //! Runs the blocks that promise something about data, as they are printed and under faults.
 //! `contributing/README.md` explains how a page marks them.
 
+#![allow(clippy::large_futures, clippy::redundant_clone, reason = "a recipe is a part of a larger program")]
+
 /// Includes a recipe that consists of items.
 macro_rules! recipe {
     ($name:literal) => {
@@ -22,4 +24,12 @@ macro_rules! recipe_text {
     };
 }
 
+mod claims;
+mod device;
+mod interrupted;
 mod jobs;
+mod local_data;
+mod payments;
+mod postgres_writes;
+mod redis_writes;
+mod retirement;

@@ -1,5 +1,6 @@
-//! The guide's scheduled jobs, as they are printed, on PostgreSQL and beside a writer.
+//! The guide's jobs, as they are printed, on PostgreSQL and beside a writer.
 
+use super::interrupted::{Stage, deadpool, pool, under_each_fault};
 use leasehold::schedule::Slot;
 use leasehold_testkit::postgres::{Postgres, PostgresServer};
 use sqlx::PgPool;
@@ -71,4 +72,90 @@ async fn rows_that_are_committed_during_an_import_are_imported_once() {
         import(&pool).await.unwrap();
         assert_eq!(ids(&server, "revenue"), "{1,2,3}");
     }
+}
+
+const BILLING_TABLES: &str = "CREATE TABLE due (id int); CREATE TABLE invoice (id int)";
+
+/// `bill` moves the rows of `due` to `invoice`, for a slot and through the server's address that it is given.
+async fn assert_each_row_is_billed_once(
+    stage: &Stage,
+    bill: impl AsyncFn(&str, SlotId) -> Result<(), BoxError>,
+) {
+    stage.slow_down_commits("invoice").await;
+    let mut number = 0;
+    under_each_fault(&stage.proxy, async |trial| {
+        number += 2;
+        stage.sql("DELETE FROM invoice; INSERT INTO due VALUES (1)").await;
+        let repeat = async {
+            stage.sql("INSERT INTO due VALUES (2)").await;
+            bill(&stage.direct(), night(number)).await
+        };
+        trial.run(bill(&stage.proxied(), night(number)), repeat).await.rival.unwrap();
+        // If the repetition has billed both rows, the next night is quiet.
+        bill(&stage.direct(), night(number + 1)).await.unwrap();
+        assert_eq!(stage.column("invoice", "id").await, "{1,2}");
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn an_interrupted_billing_bills_each_row_once() {
+    let stage = Stage::start(BILLING_TABLES).await;
+    let (proxied, direct) = (pool(&stage.proxied()), pool(&stage.direct()));
+    assert_each_row_is_billed_once(&stage, async |url, id| {
+        let pool = if url == stage.direct() { &direct } else { &proxied };
+        bill(Database::new(pool.clone()), id).await.map(drop)
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn an_interrupted_billing_on_tokio_postgres_bills_each_row_once() {
+    let stage = Stage::start(BILLING_TABLES).await;
+    let (proxied, direct) = (deadpool(&stage.proxied()), deadpool(&stage.direct()));
+    assert_each_row_is_billed_once(&stage, async |url, id| {
+        let mut connection = if url == stage.direct() { &direct } else { &proxied }.get().await?;
+        let client = &mut **connection;
+        recipe_block!("api-once-postgres");
+        Ok(())
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn an_interrupted_billing_under_a_lock_bills_each_row_once() {
+    let stage = Stage::start(BILLING_TABLES).await;
+    let (proxied, direct) = (deadpool(&stage.proxied()), deadpool(&stage.direct()));
+    assert_each_row_is_billed_once(&stage, async |url, _| {
+        let mut client = if url == stage.direct() { &direct } else { &proxied }.get().await?;
+        recipe_block!("exclusive");
+        Ok(())
+    })
+    .await;
+}
+
+#[test]
+fn the_documentation_of_the_lock_has_the_statement_that_is_tested() {
+    let statement = recipe_text!("exclusive").lines().find(|line| line.starts_with("let sql")).unwrap();
+    assert!(include_str!("../../crates/leasehold-postgres-locks/src/exclusive.rs").contains(statement));
+}
+
+#[tokio::test]
+async fn an_interrupted_import_imports_each_row_once() {
+    let tables = "CREATE TABLE sale (id int, cents int, is_imported bool DEFAULT false);
+                  CREATE TABLE revenue (id int, cents int)";
+    let stage = Stage::start(tables).await;
+    stage.slow_down_commits("revenue").await;
+    let (proxied, direct) = (pool(&stage.proxied()), pool(&stage.direct()));
+    under_each_fault(&stage.proxy, async |trial| {
+        stage.sql("DELETE FROM sale; DELETE FROM revenue; INSERT INTO sale VALUES (1)").await;
+        let rival = async {
+            stage.sql("INSERT INTO sale VALUES (2)").await;
+            import(&direct).await
+        };
+        trial.run(import(&proxied), rival).await.rival.unwrap();
+        import(&proxied).await.unwrap();
+        assert_eq!(stage.column("revenue", "id").await, "{1,2}");
+    })
+    .await;
 }

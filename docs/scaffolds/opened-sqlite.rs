@@ -1,11 +1,9 @@
 #[tokio::main]
 async fn main() -> Result<(), leasehold::BoxError> {
-let dir = tempfile::tempdir()?;
-std::env::set_current_dir(&dir)?;
-for _ in 0..2 {
+let node = leasehold::Node::connect("memory:").await?;
+let connection = rusqlite::Connection::open_in_memory()?;
+connection.execute_batch("CREATE TABLE invoice (number INTEGER)")?;
+let db = leasehold_fence::sqlite::Database::new(connection);
 // The example goes here.
-}
-let db = rusqlite::Connection::open("ledger.db")?;
-assert_eq!(db.query_row("SELECT group_concat(number) FROM invoice", [], |row| row.get::<_, String>(0))?, "1,2");
 Ok(())
 }

@@ -1,5 +1,5 @@
-//! Requests to a service that supports idempotency keys but no fencing tokens. Each request takes effect
-//! once, even if several holders send it.
+//! Requests to a service that supports idempotency keys but no fencing tokens. Each recorded request takes
+//! effect once, even if several holders send it.
 //!
 //! A *term* is the time for which one holder has the lease, under one token. The holders of a shared lease,
 //! its *sharers*, have one term together.
@@ -7,29 +7,41 @@
 //! Each request is first recorded in a [`Journal`], under a fencing token. If a holder stops before it
 //! receives the response, the request stays there, and the next holder sends it again, with the same [`Key`].
 //!
+//! **If the work has a name, use that as the key**, as in `invoice-12`. That needs no journal. A journal gives
+//! each noted request a new key, and forgets finished requests. So a holder must first repeat the unfinished
+//! ones, and only then find out from the service what is left to do:
+//!
+//! <!-- recipe: api-journal -->
 //! ```
 //! # #[tokio::main(flavor = "current_thread")]
 //! # async fn main() -> Result<(), Box<dyn std::error::Error>> {
 //! # let dir = tempfile::tempdir()?;
-//! # async fn pay(_key: &str, _invoice: &str) -> std::io::Result<()> { Ok(()) }
+//! # let folder = dir.path();
+//! # struct Provider;
+//! # impl Provider {
+//! #     async fn balance(&self) -> std::io::Result<i64> { Ok(0) }
+//! #     async fn pay(&self, _key: &str, _cents: i64) -> std::io::Result<()> { Ok(()) }
+//! # }
+//! # let provider = Provider;
 //! # let term = leasehold_core::Fence::new(7)?;
-//! use leasehold_fence::Mark;
-//! use leasehold_fence::{file, idempotent::Journal};
+//! use leasehold_fence::{Mark, file, idempotent::Journal};
 //!
-//! let mark = Mark::new("payments", "invoice-run")?;
+//! let mark = Mark::new("payments", "top-up")?;
 //! // The next holder must be able to read the journal. If it may run on another host, use `object::Fenced`.
-//! let storage = file::Fenced::new(dir.path().join("payments.json"), mark.clone())?;
-//! let mut journal = Journal::<_, String>::open(storage, mark, &term).await?;
-//!
-//! // Repeat the requests that the previous holder left unfinished, before sending new ones.
-//! for (key, invoice) in journal.unfinished() {
-//!     pay(key.as_str(), &invoice).await?;
+//! let storage = file::Fenced::new(folder.join("payments.json"), mark.clone())?;
+//! let mut journal = Journal::<_, i64>::open(storage, mark, &term).await?;
+//! for (key, cents) in journal.unfinished() {
+//!     provider.pay(key.as_str(), cents).await?; // sent as the header `Idempotency-Key`
 //!     journal.finish(&term, &key).await?;
 //! }
-//! let invoice = "invoice 12".to_owned();
-//! let key = journal.note(&term, invoice.clone()).await?;
-//! pay(key.as_str(), &invoice).await?; // sent as the header `Idempotency-Key`
-//! journal.finish(&term, &key).await?;
+//!
+//! // Top the account up to 500 cents. Its balance now includes all payments of former holders.
+//! let missing = 500 - provider.balance().await?;
+//! if missing > 0 {
+//!     let key = journal.note(&term, missing).await?;
+//!     provider.pay(key.as_str(), missing).await?;
+//!     journal.finish(&term, &key).await?;
+//! }
 //! # Ok(())
 //! # }
 //! ```
@@ -40,6 +52,7 @@
 //!   If it still sends an old one, its successor uses the same key.
 //!
 //! # What is not guaranteed
+//! * Work that is noted twice takes effect twice, because it has two keys.
 //! * A journal supports only one holder at a time, so it refuses the term of a shared lease. It cannot detect
 //!   a shared lease if you pass a bare [`Fence`].
 //! * Services forget keys, often after a day. A holder that takes over later than that would repeat the

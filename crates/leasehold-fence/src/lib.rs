@@ -68,7 +68,7 @@
 //! | `file` | a file | under a lock that all writers acquire | |
 //! | `object` | an object in S3, Google Cloud Storage or Azure | in the conditional put that replaces it | |
 //! | `http` | a service of your own | before its handlers, which wait for handlers under lower tokens | |
-//! | `idempotent` | an external service that supports idempotency keys | | with the same key for each repetition |
+//! | `idempotent` | an external service that supports idempotency keys | | not for a request that is noted again; prefer a key that names the work |
 //!
 //! A term or a permit of another lease is refused (`OtherLease`); a plain [`Fence`] does not identify its
 //! lease, so it cannot be checked in this way.

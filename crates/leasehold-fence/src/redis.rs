@@ -2,17 +2,17 @@
 //!
 //! A term opens a [`Database`], and then reads and writes through an [`Opened`]. The lease may be in any store.
 //!
+//! <!-- recipe: api-opened-redis -->
 //! ```no_run
-//! # async fn example(node: leasehold::Node) -> Result<(), leasehold::BoxError> {
+//! # async fn example(node: leasehold::Node, connection: redis::aio::ConnectionManager) -> Result<(), leasehold::BoxError> {
 //! use leasehold_fence::redis::Database;
 //!
-//! let client = redis::Client::open("redis://127.0.0.1")?;
-//! let redis = Database::new(client.get_connection_manager().await?);
-//!
-//! let lock = node.lease("wallet/ada").acquire().await?;
-//! let wallets = lock.term().open("wallets", redis.clone()).await?;
-//! let balance: Option<u64> = wallets.get("{wallets}:ada").await?;
-//! wallets.set("{wallets}:ada", balance.unwrap_or(0) + 5).await?;
+//! let lock = node.lease("price-feed").acquire().await?;
+//! let prices = lock.term().open("prices", Database::new(connection)).await?;
+//! // No former holder can write between this read and the write.
+//! if prices.get::<Option<u64>>("{prices}:tea").await?.is_none() {
+//!     prices.set("{prices}:tea", 350).await?;
+//! }
 //! lock.release().await?;
 //! # Ok(())
 //! # }
@@ -59,6 +59,7 @@ use std::time::Duration;
 /// reported as refused although it was made. An opened [`Database`] prevents both.
 ///
 /// # Examples
+/// <!-- recipe: api-plain-redis -->
 /// ```no_run
 /// # async fn example(term: leasehold::Term, connection: redis::aio::ConnectionManager) -> Result<(), leasehold::BoxError> {
 /// use leasehold_fence::{Mark, redis::Fenced};

@@ -60,6 +60,7 @@ use transaction::{ConnectionGuard, READ_COMMITTED, finish, statement};
 /// already sent.
 ///
 /// # Examples
+/// <!-- recipe: api-plain-sqlx -->
 /// ```no_run
 /// # async fn example(pool: sqlx::PgPool, term: leasehold::Term) -> Result<(), leasehold::BoxError> {
 /// use leasehold_fence::{Mark, sqlx::Database};

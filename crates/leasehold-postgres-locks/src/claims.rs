@@ -4,7 +4,7 @@
 //!
 //! 1. claims a batch of rows in one statement, which leaves no row locked;
 //! 2. works on them outside of any transaction, and renews the batch every third of the ttl;
-//! 3. finishes each claim in the transaction that writes the row's result;
+//! 3. begins a transaction for each claim, finishes the claim, and then writes the row's result;
 //! 4. gives back the unfinished claims when it stops.
 //!
 //! If a worker is killed or paused, its claims expire, and another worker claims the rows under the next
@@ -159,7 +159,10 @@ impl<K: RowKey> ClaimTable<K> {
         Ok(renewed)
     }
 
-    /// Marks a claim as finished. Call this in the transaction that writes the row's result.
+    /// Marks a claim as finished. Call this **first** in the transaction that writes the row's result.
+    ///
+    /// Until this call, other workers can take the row over, and the transaction has no idle limit. So a worker
+    /// that is paused after an earlier write makes each of them in turn wait for the locks of that write.
     ///
     /// # What is guaranteed
     /// Only the latest claim of a row can be finished, and only once. If this claim was taken over, it is

@@ -27,6 +27,9 @@
 //! # }
 //! ```
 //!
+//! Also swap the roles. Some updates are lost only if a former holder writes between its successor's read and
+//! write.
+//!
 //! # Limits
 //!
 //! * Only the future is interrupted. The tasks that it has spawned go on, such as those that drive a connection

@@ -14,6 +14,7 @@ use tokio_postgres::Client;
 /// needs the rights of [`grants_sql`](super::grants_sql). [`Opened`] lists the guarantees.
 ///
 /// # Examples
+/// <!-- recipe: api-opened-postgres -->
 /// ```no_run
 /// # async fn example(pool: deadpool_postgres::Pool, term: leasehold::Term) -> Result<(), leasehold::BoxError> {
 /// use leasehold_fence::postgres::Database;

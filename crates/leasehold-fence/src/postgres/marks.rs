@@ -26,15 +26,13 @@ pub(super) const HAS_RAISED_SQL: &str = "pg_catalog.pg_current_xact_id_if_assign
 /// Runs `work` in a new transaction, and commits it if the writer's fencing token is accepted and `work`
 /// succeeds. Short for [`Marks::write`] with the schema `leasehold`.
 ///
+/// <!-- recipe: api-plain-postgres -->
 /// ```no_run
 /// # async fn example(client: &mut tokio_postgres::Client, term: leasehold_core::Grant) -> Result<(), Box<dyn std::error::Error>> {
 /// use leasehold_fence::{Mark, postgres};
 ///
-/// let invoices = Mark::new("invoices", "invoice-run")?;
-/// postgres::write(client, &invoices, &term, async |tx| {
-///     tx.execute("INSERT INTO invoice (customer, month) VALUES (7, '2026-05-01')", &[]).await
-/// })
-/// .await?;
+/// let prices = Mark::new("prices", "price-feed")?;
+/// postgres::write(client, &prices, &term, async |tx| tx.execute("UPDATE price SET cents = 350", &[]).await).await?;
 /// # Ok(())
 /// # }
 /// ```

@@ -31,6 +31,7 @@ use tokio_postgres::{
 /// Runs the effect of a slot, unless it was committed before. Short for
 /// [`SlotTransaction::new`]`(id).run(client, effect)`.
 ///
+/// <!-- recipe: api-once-postgres -->
 /// ```no_run
 /// # async fn job(client: &mut tokio_postgres::Client, id: leasehold_core::schedule::SlotId) -> Result<(), Box<dyn std::error::Error>> {
 /// use leasehold_fence::postgres::exactly_once;

@@ -36,13 +36,15 @@ use std::time::Duration;
 ///
 /// rusqlite blocks its thread. In async code, use a blocking task:
 ///
+/// <!-- recipe: api-once-sqlite -->
 /// ```
 /// # use leasehold_fence::{Committed, SlotId};
+/// # use std::path::PathBuf;
 /// use leasehold_fence::sqlite::exactly_once;
 ///
-/// async fn job(id: SlotId) -> Result<Committed, Box<dyn std::error::Error + Send + Sync>> {
+/// async fn job(file: PathBuf, id: SlotId) -> Result<Committed, Box<dyn std::error::Error + Send + Sync>> {
 ///     tokio::task::spawn_blocking(move || {
-///         let mut db = rusqlite::Connection::open("billing.db")?;
+///         let mut db = rusqlite::Connection::open(file)?;
 ///         // Unlike PostgreSQL, SQLite admits no other writer between these two statements.
 ///         let sql = "INSERT INTO invoice SELECT * FROM due; DELETE FROM due";
 ///         Ok(exactly_once(&mut db, &id, |tx| tx.execute_batch(sql))?)

@@ -30,6 +30,7 @@ const INVALID_STATE_CLASS: &str = "25";
 /// It has the guarantees and limits of [`postgres::Opened`](crate::postgres::Opened).
 ///
 /// # Examples
+/// <!-- recipe: api-opened-sqlx -->
 /// ```no_run
 /// # async fn example(pool: sqlx::PgPool, term: leasehold::Term) -> Result<(), leasehold::BoxError> {
 /// let prices = term.open("prices", leasehold_fence::sqlx::Database::new(pool)).await?;

@@ -1,7 +1,5 @@
 //! Marks that are removed, and the former holders that stay refused (I1).
 
-mod recipe;
-
 use crate::fence;
 use crate::postgres::{
     support::{ADAPTERS, Adapter, client, server, url_of, with_roles},
