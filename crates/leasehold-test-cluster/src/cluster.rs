@@ -7,6 +7,7 @@ use crate::{
     faults::{Fault, Host, Kind, host_name},
     log::LOG,
     moment::Moment,
+    resource::TestResource,
     round::{self, FaultSelection},
     world::{Machine, Main, Status, World},
 };
@@ -117,6 +118,14 @@ impl Cluster {
         for host in replicas_before + 1..=self.world.replica_count() {
             self.wait_until_up(host).await;
         }
+    }
+
+    /// Creates a simulated database or service with this initial `state`, which outlives the replicas. Clone
+    /// it into the `main` of [`start`](Self::start).
+    #[must_use]
+    pub fn resource<T: Send + 'static>(&self, state: T) -> TestResource<T> {
+        self.world.has_resource.set(true);
+        TestResource::new(state, self.world.active_faults().clone(), self.rng.borrow_mut().random())
     }
 
     /// Runs `work` while injecting consecutive [rounds of faults](Self::disturb), and returns its output.

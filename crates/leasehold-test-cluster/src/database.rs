@@ -132,7 +132,7 @@ fn has_back_pressure(faults: &ActiveFaults, host: Host) -> bool {
 }
 
 /// Reports the moments that occur before the database gets a request.
-fn report_moments_before_request(faults: &ActiveFaults, host: Host, request: &Request) {
+pub(crate) fn report_moments_before_request(faults: &ActiveFaults, host: Host, request: &Request) {
     let has_changes = !request.keys.is_empty() || request.carries.checkpoint;
     // A request that carries a task's result means that the task has just ended.
     if request.carries.result {
@@ -173,7 +173,7 @@ const fn refusal(answers_after: Duration, failure: Failure) -> Fate {
 
 /// Decides whether and when a request is executed, and what its sender is told. Normally it is executed
 /// halfway through its round trip.
-fn decide_fate(faults: &ActiveFaults, host: Host, request: &Request, rng: &mut StdRng) -> Fate {
+pub(crate) fn decide_fate(faults: &ActiveFaults, host: Host, request: &Request, rng: &mut StdRng) -> Fate {
     let unanswered =
         |runs_after| Fate { runs_after, answers_after: RESPONSE_TIMEOUT, failure: Some(Failure::Unknown) };
     if faults.has(host, |kind| kind == Kind::DatabaseDown { hangs: true }) {

@@ -169,8 +169,8 @@ pub fn faults_of_postgres() -> impl Iterator<Item = &'static str> {
     crate::postgres::COUNTERS.into_iter().chain([Moment::OpenCommit.name()])
 }
 
-/// Cuts a replica off from the database until it restarts or the cluster heals. Its requests time out if
-/// `hangs` is set, and fail at once otherwise.
+/// Cuts a replica off from the database and all test resources, until it restarts or the cluster heals. Its
+/// requests time out if `hangs` is set, and fail at once otherwise.
 pub fn cut_off_database(cluster: &Cluster, replica: &str, hangs: bool) {
     cluster.begin_fault(replica, Kind::DatabaseDown { hangs });
 }

@@ -88,6 +88,9 @@ pub(crate) enum Kind {
     },
     /// The host's wall clock is ahead by `millis`, or behind if that is negative.
     ClockOffset { millis: i64 },
+    /// Only with a test resource. Some of its writes lose their answers, as if the connection broke during
+    /// the commit.
+    LostAnswers,
     /// Only on PostgreSQL. One commit at a time stays open for `length`, with all its locks. With `yields`,
     /// it ends when another commit waits for it. Otherwise that wait times out.
     OpenCommits { length: Duration, yields: bool },

@@ -12,6 +12,7 @@
 //! * [`Cluster`]: starts the replicas of one run, and injects random or scripted faults.
 //! * [`Replica`]: the node, the network and the storage of one process. [`abort`] ends that process from
 //!   within.
+//! * [`TestResource`]: stands for your own database or service, whose writes are slow and lose their answers.
 
 mod aim;
 mod capacity;
@@ -32,6 +33,7 @@ mod postgres;
 mod process;
 mod replay;
 mod report;
+mod resource;
 mod round;
 mod search;
 mod simulation;
@@ -46,6 +48,7 @@ mod world;
 
 pub use cluster::Cluster;
 pub use leasehold_entity::Replica;
+pub use resource::{OpenedResource, TestResource};
 
 use leasehold::{BoxError, store::sync::lock};
 use std::{convert::Infallible, ops::Range};

@@ -28,8 +28,8 @@ use tokio::{
 
 /// The time that each replica has to stop in a rolling restart, and to start.
 const RESTART_TIMEOUT: Duration = Duration::from_secs(10);
-/// How long a fault waits for its moment. Also the length of the faults that provoke a moment, and of late
-/// searches.
+/// How long a fault waits for its moment. Also the length of the faults that provoke a moment, of late
+/// searches, and of lost answers.
 const MOMENT_TIMEOUT: Duration = Duration::from_secs(12);
 /// The default ttl of a lease.
 const DEFAULT_TTL: Duration = Duration::from_secs(10);
@@ -162,6 +162,11 @@ impl FaultSelection {
             plan.push(Step { at: Duration::ZERO, planned: PlannedFault::RollingRestart });
         }
         plan.extend(self.plan_for_postgres(rng));
+        if world.has_resource.get() && rng.random_bool(0.7) {
+            let at = random_millis(rng, 0..=6000);
+            let fault = Fault { host: None, kind: Kind::LostAnswers };
+            plan.push(Step::timed(at, fault, Some(Length::Fixed(MOMENT_TIMEOUT))));
+        }
         plan
     }
 

@@ -87,6 +87,8 @@ pub(crate) struct World {
     pub(crate) changes: watch::Sender<()>,
     /// Set when the running process aborts itself. Its supervisor then kills it, and clears the flag.
     pub(crate) has_aborted: Cell<bool>,
+    /// Whether the test has created a resource, so that rounds need the faults of one.
+    pub(crate) has_resource: Cell<bool>,
     /// The generator for everything except the choice of faults, so that the faults of a seed do not depend
     /// on other draws.
     pub(crate) rng: RefCell<StdRng>,
@@ -120,6 +122,7 @@ impl World {
             interrupt: Notify::new(),
             changes: watch::Sender::default(),
             has_aborted: Cell::new(false),
+            has_resource: Cell::new(false),
             // Invert the seed to get a different stream from the one that plans the faults.
             rng: RefCell::new(StdRng::seed_from_u64(!seed)),
             store: MemoryStore::new(Arc::new(store_clock.clone())),

@@ -1,5 +1,7 @@
 //! The power of the test cluster: with default settings, 20 seeds catch each of these bugs of users, and spare their correct forms.
 
+mod feeds;
+
 use crate::{MS, SECOND, databases::run};
 use futures_util::future::join_all;
 use leasehold::{

@@ -1,20 +1,35 @@
 //! Elections, shards and locks that append to an opened resource. No record is lost or doubled (I34).
 
-mod server;
+mod requests;
 
 use crate::{MS, SECOND};
-use leasehold::{BoxError, FencedError, Node, Term};
+use leasehold::{BoxError, FencedError, LeaseName, Mark, Node, Term};
 use leasehold_test_cluster::{
-    Cluster, Replica,
-    extension::{Moment, disturb_at, search},
+    Cluster, Replica, TestResource,
+    extension::{Moment, cut_off_database, disturb_at, search},
     run,
 };
-use server::{Client, Flaw, Server};
-use std::sync::Arc;
+use std::collections::BTreeMap;
 use tokio::time::{sleep, timeout};
 
 /// An election, three shards and a lock.
 const LEASES: usize = 5;
+
+/// The records of each lease. Each record is the length that its writer has read.
+type Lists = BTreeMap<LeaseName, Vec<usize>>;
+
+/// The step of `open` that a planted bug leaves out.
+#[derive(Clone, Copy, PartialEq)]
+enum Flaw {
+    DoesNotRaise,
+    DoesNotSettle,
+}
+
+#[derive(Clone)]
+struct Client {
+    lists: TestResource<Lists>,
+    flaw: Option<Flaw>,
+}
 
 #[test]
 #[ignore = "takes long"]
@@ -24,13 +39,13 @@ fn no_record_is_lost_or_doubled_and_work_leaves_a_replica_that_is_cut_off() {
 
 #[test]
 #[ignore = "takes long"]
-fn the_seeds_find_an_adapter_that_does_not_raise() {
+fn the_seeds_find_a_writer_that_does_not_raise() {
     assert_found(Flaw::DoesNotRaise);
 }
 
 #[test]
 #[ignore = "takes long"]
-fn the_seeds_find_an_adapter_that_does_not_settle() {
+fn the_seeds_find_a_writer_that_does_not_settle() {
     assert_found(Flaw::DoesNotSettle);
 }
 
@@ -40,38 +55,50 @@ fn assert_found(flaw: Flaw) {
 }
 
 async fn simulate(cluster: &Cluster, flaw: Option<Flaw>) -> Result<(), BoxError> {
-    let server = Server::start(flaw);
-    let shared = server.clone();
-    cluster.start(3, async move |replica| start(&replica, shared.client(replica.node.replica())).await).await;
+    let lists = cluster.resource(Lists::new());
+    let client = Client { lists: lists.clone(), flaw };
+    cluster.start(3, async move |replica| start(&replica, client.clone()).await).await;
     for moment in [Moment::HandoffQuiescing, Moment::Renewal] {
         cluster.stop(random_replica()).await;
         cluster.heal().await;
-        // This replica is alive, and stays unable to serve after the other faults have healed.
-        server.cut_off(random_replica());
+        let unable = random_replica();
+        let cut_off = async || cut_off_database(cluster, &unable, rand::random());
+        cut_off().await;
         cluster.disturb().await;
         disturb_at(cluster, moment).await;
-        cluster.heal().await;
-        server.check()?;
-        all_advance(&server).await?;
+        // This replica is alive, and stays unable to serve after the other faults have healed.
+        tokio::join!(biased; cluster.heal(), cut_off());
+        check(&lists)?;
+        all_advance(&lists).await?;
     }
-    server.check()
+    check(&lists)
 }
 
 fn random_replica() -> String {
     format!("r{}", rand::random_range(1..=3))
 }
 
-async fn all_advance(server: &Arc<Server>) -> Result<(), BoxError> {
-    let before = server.lengths();
-    let advanced = || server.lengths().iter().filter(|(lease, now)| Some(*now) > before.get(*lease)).count();
+fn check(lists: &TestResource<Lists>) -> Result<(), BoxError> {
+    for (lease, records) in lists.with(|lists| lists.clone()) {
+        if !records.iter().copied().eq(0..records.len()) {
+            return Err(format!("I34: {lease} has {records:?}").into());
+        }
+    }
+    Ok(())
+}
+
+async fn all_advance(lists: &TestResource<Lists>) -> Result<(), BoxError> {
+    let lengths = || -> BTreeMap<_, _> {
+        lists.with(|lists| lists.iter().map(|(lease, records)| (lease.clone(), records.len())).collect())
+    };
+    let before = lengths();
+    let advanced = || lengths().iter().filter(|(lease, now)| Some(*now) > before.get(*lease)).count();
     let wait = async {
         while advanced() < LEASES {
             sleep(500 * MS).await;
         }
     };
-    Ok(timeout(70 * SECOND, wait)
-        .await
-        .map_err(|_| format!("I19: from {before:?} to {:?}", server.lengths()))?)
+    Ok(timeout(70 * SECOND, wait).await.map_err(|_| format!("I19: from {before:?} to {:?}", lengths()))?)
 }
 
 /// Each process has its own settings.
@@ -109,7 +136,21 @@ async fn append_under_locks(node: Node, client: Client) {
     }
 }
 
-async fn append_next(term: &Term, client: Client) -> Result<(), FencedError> {
-    let list = term.open("lists", client).await?;
-    list.append(list.count().await?).await
+async fn append_next(term: &Term, Client { lists, flaw }: Client) -> Result<(), FencedError> {
+    let lease = term.name().clone();
+    let count = move |lists: &Lists| lists.get(&lease).map_or(0, Vec::len);
+    let append = |record| {
+        let lease = term.name().clone();
+        move |lists: &mut Lists| lists.entry(lease).or_default().push(record)
+    };
+    let Some(flaw) = flaw else {
+        let opened = term.open("lists", lists).await?;
+        return opened.write(append(opened.read(count).await?)).await;
+    };
+
+    let mark = Mark::new("lists", term.name()).unwrap();
+    if flaw == Flaw::DoesNotSettle {
+        lists.write_fenced(&mark, term, |_| ()).await?;
+    }
+    lists.write_fenced(&mark, term, append(lists.read(count).await?)).await
 }
