@@ -1,25 +1,32 @@
 use leasehold::{BoxError, Node, Term, shutdown};
+use leasehold_fence::sqlite::Database;
 use std::time::Duration;
-use tokio::time::sleep;
+use tour::{commit, connect, next_record, read_offset};
 
-async fn read_feed(term: Term) -> Result<(), BoxError> {
-    let mut offset: u64 = 0;
-    while !term.is_quiescing() {
-        let permit = term.check()?;
-        println!("record {offset} under token {}", permit.fence());
+async fn import(term: Term, db: Database) -> Result<(), BoxError> {
+    let feed = term.name().as_str();
+    let ledger = term.open("ledger", db).await?;
+    let mut offset = read_offset(&ledger, feed).await?;
+    loop {
+        let record = tokio::select! {
+            biased;
+            _ = term.quiescing() => return Ok(()),
+            record = next_record(offset) => record,
+        };
         offset += 1;
-        sleep(Duration::from_secs(1)).await;
+        commit(&ledger, feed, &record, offset).await?;
+        println!("{feed}: {record} under token {}", term.fence());
     }
-    Ok(())
 }
 
 #[tokio::main]
 async fn main() -> Result<(), BoxError> {
+    let db = connect("ledger.db")?;
     let node = Node::connect("sqlite:leases.db").await?;
     let stopped = shutdown::on_signal(&node, Duration::from_secs(20));
     println!("this is process {}", std::process::id());
     // Keep the handle, because dropping it stops the work.
-    let _election = node.election("feed").lead(read_feed).await?;
+    let _election = node.election("feed").lead(move |term| import(term, db.clone())).await?;
     println!("stopped: {:?}", stopped.await?);
     Ok(())
 }

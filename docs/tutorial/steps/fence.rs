@@ -1,26 +1,27 @@
-use leasehold::{BoxError, Fence, Node, Term};
-use leasehold_fence::{Mark, file::Fenced};
+use leasehold::{BoxError, Node};
+use leasehold_fence::sqlite::Database;
 use std::time::Duration;
-
-fn write_invoice(token: Fence) -> Result<(), BoxError> {
-    // The resource `journal` is written under the lease `billing`.
-    let journal = Fenced::new("journal.txt", Mark::new("journal", "billing")?)?;
-    println!("preparing an invoice under token {token}");
-    std::thread::sleep(Duration::from_secs(5));
-    let written = journal.append(&token, format!("an invoice under token {token}\n"));
-    Ok(written.inspect_err(|error| println!("refused: {error}"))?)
-}
-
-async fn bill(term: Term) -> Result<(), BoxError> {
-    // This checks the lease, and then runs the blocking code on another thread.
-    term.spawn_blocking(|permit| write_invoice(permit.fence())).await?
-}
+use tokio::time::sleep;
 
 #[tokio::main]
 async fn main() -> Result<(), BoxError> {
+    let connection = rusqlite::Connection::open("invoices.db")?;
+    connection.execute_batch("CREATE TABLE IF NOT EXISTS invoice (number INTEGER)")?;
     let node = Node::connect("sqlite:leases.db").await?;
-    println!("waiting for the lock");
-    let run = node.lease("billing").hold(bill).await?;
-    println!("done; lost meanwhile: {:?}", run.lost);
+
+    let lock = node.lease("billing").acquire().await?;
+    let invoices = lock.term().open("invoices", Database::new(connection)).await?;
+    let tx = invoices.begin().await?;
+    let number: i64 = tx.query_row("SELECT count(*) + 1 FROM invoice", [], |row| row.get(0))?;
+    tx.rollback().await?;
+
+    println!("preparing invoice {number} under token {}", lock.term().fence());
+    sleep(Duration::from_secs(5)).await;
+
+    let tx = invoices.begin().await?;
+    tx.execute("INSERT INTO invoice VALUES (?1)", [number])?;
+    tx.commit().await?;
+    println!("wrote invoice {number}");
+    lock.release().await?;
     Ok(())
 }

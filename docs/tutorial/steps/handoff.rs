@@ -1,27 +1,45 @@
 use leasehold::{BoxError, Node, Term, shutdown};
+use leasehold_fence::sqlite::Database;
 use std::time::Duration;
-use tokio::time::sleep;
+use tour::{commit, connect, next_record, read_offset};
 
-const NOTE_VERSION: u32 = 1;
+async fn load_subscribers() -> Result<Vec<String>, BoxError> {
+    println!("loading the subscribers");
+    tokio::time::sleep(Duration::from_secs(3)).await;
+    Ok(vec!["ada".into(), "bob".into()])
+}
 
-async fn read_feed(term: Term) -> Result<(), BoxError> {
-    let mut offset: u64 = term.inherited_as(NOTE_VERSION).ok().flatten().unwrap_or(0);
-    while !term.is_quiescing() {
-        let permit = term.check()?;
-        println!("record {offset} under token {}", permit.fence());
+async fn import(term: Term, db: Database) -> Result<(), BoxError> {
+    let subscribers = match term.take_warmed::<Vec<String>>() {
+        Some(subscribers) => subscribers,
+        None => {
+            println!("starting cold");
+            load_subscribers().await?
+        }
+    };
+    let feed = term.name().as_str();
+    let ledger = term.open("ledger", db).await?;
+    let mut offset = read_offset(&ledger, feed).await?;
+    loop {
+        let record = tokio::select! {
+            biased;
+            _ = term.quiescing() => return Ok(()),
+            record = next_record(offset) => record,
+        };
         offset += 1;
-        sleep(Duration::from_secs(1)).await;
+        commit(&ledger, feed, &record, offset).await?;
+        println!("{feed}: {record} for {subscribers:?} under token {}", term.fence());
     }
-    Ok(term.leave_as(NOTE_VERSION, &offset)?)
 }
 
 #[tokio::main]
 async fn main() -> Result<(), BoxError> {
+    let db = connect("ledger.db")?;
     let node = Node::connect("sqlite:leases.db").await?;
     let stopped = shutdown::on_signal(&node, Duration::from_secs(20));
     println!("this is process {}", std::process::id());
-    // Keep the handle, because dropping it stops the work.
-    let _election = node.election("feed").lead(read_feed).await?;
+    let election = node.election("feed").warm_up(load_subscribers);
+    let _election = election.lead(move |term| import(term, db.clone())).await?;
     println!("stopped: {:?}", stopped.await?);
     Ok(())
 }
