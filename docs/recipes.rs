@@ -23,3 +23,4 @@ macro_rules! recipe_text {
 }
 
 mod jobs;
+mod testing;
