@@ -33,3 +33,4 @@ mod payments;
 mod postgres_writes;
 mod redis_writes;
 mod retirement;
+mod testing;
