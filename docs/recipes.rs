@@ -23,3 +23,5 @@ macro_rules! recipe_text {
 }
 
 mod jobs;
+mod seeds;
+mod worker_on_sqlite;

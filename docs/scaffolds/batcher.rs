@@ -1,13 +1,16 @@
 use leasehold_entity::{TestEntity, prelude::*};
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
-async fn export(_ids: &[u64], _idempotency_key: &str) -> Result<(), BoxError> { Ok(()) }
+struct Exporter;
+impl Exporter {
+    async fn export(&self, _ids: &[u64], _idempotency_key: &str) -> Result<(), BoxError> { Ok(()) }
+}
 // The example goes here.
 
 // A test: the second batch waits for the first.
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> Result<(), BoxError> {
-    let mut batcher = TestEntity::<Batcher>::new("orders", ());
+    let mut batcher = TestEntity::<Batcher>::new("orders", Exporter);
     for id in [1, 2] {
         batcher.tell(Msg::Add(id)).await?;
         batcher.run_timer("due").await?;

@@ -11,7 +11,12 @@ impl Entity for Inbox {
     type Shared = ();
     async fn handle(&mut self, _: Msg, _: &mut Turn<Self>) -> Result<(), BoxError> { Ok(()) }
 }
-async fn read(offset: u64) -> (String, Msg) { ("ada".into(), Msg::Add(offset)) }
-async fn example(replica: Replica) -> Result<(), BoxError> {
+struct Feed;
+impl Feed {
+    async fn read(&self, offset: u64) -> Result<(String, Msg), BoxError> { Ok(("ada".into(), Msg::Add(offset))) }
+}
 // The example goes here.
-Ok(()) }
+async fn start(replica: Replica) -> Result<leasehold::Election, BoxError> {
+    let storage = replica.storage.clone();
+    Ok(replica.node.election("feed").lead(move |term| deliver(term, storage.clone(), Feed)).await?)
+}

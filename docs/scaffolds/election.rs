@@ -1,8 +1,7 @@
 // The example goes here.
 
-async fn send(_fence: u64) -> Result<(), std::io::Error> {
-    tokio::time::sleep(Duration::from_millis(5)).await;
-    Ok(())
+async fn feed(term: leasehold::Term) {
+    term.quiescing().await;
 }
 
 #[tokio::main(flavor = "current_thread")]

@@ -12,6 +12,7 @@ impl Entity for Customer {
     type Shared = ();
     async fn handle(&mut self, _: Msg, _: &mut Turn<Self>) -> Result<(), BoxError> { Ok(()) }
 }
+async fn read_page(_: &sqlx::PgPool, _after: Option<i64>) -> Result<Vec<(i64, String, Msg)>, BoxError> { Ok(Vec::new()) }
 async fn start(replica: Replica, pool: sqlx::PgPool) -> Result<(), BoxError> {
 // The example goes here.
 Ok(()) }

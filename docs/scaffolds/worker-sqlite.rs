@@ -1,0 +1,2 @@
+use leasehold::BoxError;
+// The example goes here.
