@@ -23,5 +23,6 @@ macro_rules! recipe_text {
 }
 
 mod jobs;
+mod readme;
 mod seeds;
 mod worker_on_sqlite;

@@ -1,5 +1,5 @@
-use leasehold::{BoxError, Fence, Term};
-async fn send_invoices(_: Fence) -> Result<u32, BoxError> { Ok(3) }
+use leasehold::{BoxError, Term};
+async fn send_invoices(_: Term) -> Result<u32, BoxError> { Ok(3) }
 async fn back_up(_: Term) {}
 async fn transfer(_: Term) {}
 #[tokio::main(flavor = "current_thread")]

@@ -1,7 +1,7 @@
-use leasehold::{BoxError, Fence, Node, Term};
+use leasehold::{BoxError, Node, Term};
 struct Subscribers;
 async fn load_subscribers(_: u32) -> Result<Subscribers, BoxError> { Ok(Subscribers) }
-async fn deliver_next(_: &Subscribers, _: Fence) -> Result<(), BoxError> { Ok(()) }
+async fn deliver(_: &Term, _: Subscribers) -> Result<(), BoxError> { Ok(()) }
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> Result<(), BoxError> {
 let node = Node::connect("memory:").await?;

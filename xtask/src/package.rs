@@ -115,6 +115,8 @@ fn readme_blocks(library: &str, source: &str) -> Result<(String, String)> {
         _ => None,
     });
     let manifest = manifest.with_context(|| format!("no manifest of {file} depends on {library}"))?;
+    // Our crates require each other exactly, so they need the same source.
+    let manifest = with_source(&manifest, "leasehold-fence", source).unwrap_or(manifest);
     let program = blocks.next().filter(|(language, _)| language.starts_with("rust"));
     let (_, program) =
         program.with_context(|| format!("no program follows the README's manifest with {library}"))?;
