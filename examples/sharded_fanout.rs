@@ -122,20 +122,32 @@ async fn deliver(
     let layout = Layout::new("fanout", SHARDS)?;
     term.set_load(load_of(shard, &layout));
     let mut checkpoint = storage.checkpoint(&term).await?.strict(true);
-    let next = checkpoint.load(VERSION)?.unwrap_or(0);
-    println!("shard {shard} begins at record {next}");
-    for record in (next..records).take_while(|_| !term.is_quiescing()) {
+    let mut offset = checkpoint.load(VERSION)?.unwrap_or(0);
+    println!("shard {shard} begins at record {offset}");
+    loop {
+        let record = tokio::select! {
+            biased;
+            _ = term.quiescing() => return Ok(()),
+            record = fetch(offset, records) => record,
+        };
         for user in users_of(shard, &layout) {
             checkpoint.send::<Inbox>(user, Mail::Add(record));
         }
         // The messages and the offset are one commit.
-        checkpoint.save(VERSION, &(record + 1)).await?;
+        offset += 1;
+        checkpoint.save(VERSION, &offset).await?;
         // Events are not stored. A subscriber that is too slow for this wait gets a gap.
         publisher.publish_within(&record, Duration::from_secs(1)).await?;
-        sleep(PAUSE).await;
     }
-    term.quiescing().await;
-    Ok(())
+}
+
+/// Stands for a feed whose records are their own offsets. After the last one, it is quiet.
+async fn fetch(offset: usize, records: usize) -> usize {
+    if offset >= records {
+        std::future::pending::<()>().await;
+    }
+    sleep(PAUSE).await;
+    offset
 }
 
 async fn check(network: &Network, records: usize) -> Result<(), BoxError> {

@@ -52,8 +52,13 @@ impl Entity for Cart {
 type App = State<(Entities<Msg>, Stopping)>;
 
 async fn add(State((carts, _)): App, Path(key): Path<String>, item: String) -> impl IntoResponse {
-    let count = call!(carts.key(key), Msg::Add, item).map(|count| format!("{count}\n"));
-    count.map_err(|error| (StatusCode::SERVICE_UNAVAILABLE, error.to_string()))
+    match call!(carts.key(key), Msg::Add, item) {
+        Ok(count) => (StatusCode::OK, format!("{count}\n")),
+        // The client may try again.
+        Err(error @ CallError::NotDelivered(_)) => (StatusCode::SERVICE_UNAVAILABLE, format!("{error}\n")),
+        // The item may have been added. To let clients repeat a request, pass their id for it to `once`.
+        Err(error) => (StatusCode::INTERNAL_SERVER_ERROR, format!("{error}\n")),
+    }
 }
 
 async fn follow(State((carts, stopping)): App, Path(key): Path<String>) -> impl IntoResponse {

@@ -92,9 +92,27 @@ async fn a_plain_tree_flushes_and_moves_to_the_other_replica() {
 
 #[tokio::test]
 async fn a_handoff_neither_skips_nor_repeats_an_offset() {
-    let (first, second) = succession("handoff", "delivering").await;
-    let offsets = numbers(&(first + &second), "delivering");
+    let (first, second) = succession("handoff", "entered").await;
+    let offsets = numbers(&(first + &second), "entered");
     assert_eq!(offsets, (0..).take(offsets.len()).collect::<Vec<u64>>());
+}
+
+#[tokio::test]
+#[ignore = "takes long"]
+async fn a_crash_neither_skips_nor_repeats_a_record() {
+    let dir = tempdir().unwrap();
+    let mut first = start("handoff", &[STORE], &dir);
+    first.line("entered", PATIENCE).await;
+    first.kill();
+    let mut second = start("handoff", &[STORE], &dir);
+    second.line("entered", PATIENCE).await;
+    interrupt(second).await;
+
+    let db = rusqlite::Connection::open(dir.path().join("feed.db")).unwrap();
+    let mut query = db.prepare("SELECT record FROM entry ORDER BY rowid").unwrap();
+    let records: Vec<String> = query.query_map([], |row| row.get(0)).unwrap().map(Result::unwrap).collect();
+    assert!(records.len() >= 2, "{records:?}");
+    assert_eq!(records, Vec::from_iter((0..records.len()).map(|offset| format!("record {offset}"))));
 }
 
 #[tokio::test]
