@@ -352,6 +352,9 @@ impl Term {
     /// Waits until this worker is asked to stop, and returns its grace period. A worker that is still running
     /// after that period is dropped.
     ///
+    /// Select between this and the wait for the next unit of work. Keep writes out of that `select!`, because
+    /// a stop would drop them halfway. [`open`](Self::open) describes the whole loop.
+    ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")]
     /// # async fn main() -> Result<(), leasehold::BoxError> {
@@ -401,6 +404,9 @@ impl Term {
     /// The request can be withdrawn if no other replica takes over after all. A worker that gets `false` from
     /// this method after its current unit of work can continue, and [wait for the next
     /// request](Self::quiescing).
+    ///
+    /// A loop that only checks this cannot stop while it waits, as on a quiet feed. Select between that wait
+    /// and [`quiescing`](Self::quiescing) instead.
     #[must_use]
     pub fn is_quiescing(&self) -> bool {
         self.work.quiesce.is_asked()
@@ -409,7 +415,8 @@ impl Term {
     /// Leaves a note for the next term. The note is stored when the lease is released. A later note replaces
     /// an earlier one.
     ///
-    /// The note is lost if the term ends without a release, by a crash or an expiry.
+    /// The note is lost if the term ends without a release, by a crash or an expiry. So commit an offset
+    /// together with its data, in an [opened](Self::open) resource, and not only here.
     ///
     /// # Errors
     /// Returns [`NoteTooLarge`] if the note exceeds the size limit. Any earlier note is then kept. The limit

@@ -51,16 +51,21 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// use leasehold::{BoxError, Term};
 /// use leasehold_entity::Storage;
 ///
+/// # async fn read(offset: u64) -> Result<u64, BoxError> { Ok(offset) }
 /// async fn consume(storage: Storage, term: Term) -> Result<(), BoxError> {
 ///     const VERSION: u32 = 1;
 ///     let mut checkpoint = storage.checkpoint(&term).await?;
 ///     let mut offset: u64 = checkpoint.load(VERSION)?.unwrap_or(0);
-///     while !term.is_quiescing() {
-///         // Handle the record at `offset` here. After a crash before the save, it is handled again.
+///     loop {
+///         let record = tokio::select! {
+///             biased;
+///             _ = term.quiescing() => return Ok(()),
+///             record = read(offset) => record?,
+///         };
+///         println!("{record}"); // After a crash before the save, this record is handled again.
 ///         offset += 1;
 ///         checkpoint.save(VERSION, &offset).await?;
 ///     }
-///     Ok(())
 /// }
 /// ```
 pub struct Checkpoint {

@@ -29,6 +29,10 @@ impl Term {
     /// `name` identifies the resource's mark, together with the lease. All terms must use the same name for
     /// the same data. The crate `leasehold-fence` has resources for PostgreSQL, Redis and SQLite, with examples.
     ///
+    /// A worker that follows a feed opens its database, and reads its offset. It then selects between
+    /// [`quiescing`](Self::quiescing) and the next record, and commits that record together with the next
+    /// offset. After an error, it reads the offset again. `docs/guide/workers.md` has the code.
+    ///
     /// # Guarantees
     /// * Once this has returned, no write of a former term takes effect.
     /// * A write through the handle that was dropped, or has returned [`FencedError::Unknown`], is settled
