@@ -49,6 +49,9 @@ pub mod kube_apiserver;
 #[cfg(feature = "kubernetes")]
 pub mod kubernetes;
 #[cfg(unix)]
+#[doc(hidden)]
+pub mod lab;
+#[cfg(unix)]
 pub mod needs;
 pub mod outages;
 #[cfg(unix)]

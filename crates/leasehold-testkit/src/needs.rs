@@ -41,12 +41,23 @@ pub(crate) fn find(package: &str, name: &str) -> Option<PathBuf> {
         test_binary.ancestors().map(|target| target.join("tools/packages").join(package).join("bin"));
     // The system's program may have any version, so it cannot stand in for a package such as `etcd-3.5`.
     let has_version = package.ends_with(|c: char| c.is_ascii_digit());
-    let mut system_dirs: Vec<PathBuf> = Vec::new();
-    if !has_version {
-        system_dirs.extend(env::split_paths(&env::var_os("PATH").unwrap_or_default()));
-        system_dirs.push("/usr/sbin".into());
-    }
+    let system_dirs = if has_version { Vec::new() } else { system_dirs() };
     tool_dirs.chain(system_dirs).map(|bin| bin.join(name)).find(|program| program.is_file())
+}
+
+/// Returns the path of a tool of the system, on `PATH` or in `/usr/sbin`. `package` is its name in Debian.
+///
+/// # Panics
+/// If it is not installed.
+#[track_caller]
+pub(crate) fn system_program(package: &str, name: &str) -> PathBuf {
+    let path = system_dirs().into_iter().map(|dir| dir.join(name)).find(|program| program.is_file());
+    require(path.is_some(), &format!("`{name}`; install the system's package {package}"));
+    path.unwrap_or_default()
+}
+
+fn system_dirs() -> Vec<PathBuf> {
+    env::split_paths(&env::var_os("PATH").unwrap_or_default()).chain(["/usr/sbin".into()]).collect()
 }
 
 /// Reports a missing program, and returns the path at which it would be installed.

@@ -35,6 +35,7 @@ pub use flavour::Flavour;
 pub use framing::framing;
 pub use server::PostgresServer;
 pub use session::Session;
+pub(crate) use unprivileged::user as server_user;
 
 use crate::server::{Certificates, Ready, Recipe, Server, StartError};
 use std::{
@@ -47,6 +48,13 @@ use std::{
 const DEFAULT_WAL_SEGMENT_MIB: u32 = 16;
 /// The smallest size of a WAL segment. It halves the size of the data directory, which each test copies.
 const SMALL_WAL_SEGMENT_MIB: u32 = 1;
+
+/// Creates the data directory of a server of the default flavour, and returns the folder of its programs.
+pub(crate) fn create_data_dir(data: &Path) -> Result<PathBuf, StartError> {
+    let programs = flavour::Programs::of(Flavour::default())?;
+    home::create(&programs, data, SMALL_WAL_SEGMENT_MIB)?;
+    Ok(programs.program(""))
+}
 
 /// A builder for a PostgreSQL server.
 ///

@@ -23,6 +23,7 @@ mod sentinel;
 pub use cluster::Cluster;
 pub use flavour::Flavour;
 pub use resp::Reply;
+pub(crate) use resp::send_command;
 pub use sentinel::Sentinels;
 
 use crate::server::{Certificates, Ready, Recipe, Server, StartError, deref_to_server, free_port};
@@ -246,7 +247,7 @@ impl RedisServer {
     /// # Errors
     /// If the connection fails, or no valid reply arrives within [`PATIENCE`](crate::steps::PATIENCE).
     pub fn try_cli(&self, words: &[&str]) -> std::io::Result<Reply> {
-        resp::send_command(self.addr(), self.password.as_deref(), words)
+        send_command(self.addr(), self.password.as_deref(), words)
     }
 }
 

@@ -2,6 +2,7 @@
 
 use super::Replica;
 use crate::{Effects, FencedLog, FullDisk, TTL, WallClock, shim::Shim, with_long_timeouts};
+use leasehold_testkit::lab::Lab;
 use std::{
     ffi::OsString,
     fs,
@@ -120,6 +121,14 @@ impl Casting {
             self.program = copy;
             self.user = Some(NOBODY);
         }
+        self
+    }
+
+    /// Runs the replica on a host of the lab.
+    pub fn on_host(mut self, lab: &Lab, host: &str) -> Self {
+        let command = lab.command(host, Command::new(&self.program).args(&self.arguments));
+        self.program = command.get_program().into();
+        self.arguments = command.get_args().map(OsString::from).collect();
         self
     }
 

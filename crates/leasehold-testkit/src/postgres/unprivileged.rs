@@ -13,7 +13,7 @@ use std::{
 const DEFAULT_NOBODY: User = User { uid: 65_534, gid: 65_534 };
 
 /// Returns the user that runs the servers, or `None` if they run as the same user as the tests.
-pub(super) fn user() -> Option<User> {
+pub(crate) fn user() -> Option<User> {
     if !rustix::process::geteuid().is_root() {
         return None;
     }

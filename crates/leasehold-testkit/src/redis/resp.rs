@@ -68,7 +68,7 @@ impl fmt::Display for Reply {
 
 /// Sends one command on a new connection, and blocks until the reply. With a password, sends `AUTH` first and
 /// ignores its reply.
-pub(super) fn send_command(server: SocketAddr, password: Option<&str>, args: &[&str]) -> io::Result<Reply> {
+pub(crate) fn send_command(server: SocketAddr, password: Option<&str>, args: &[&str]) -> io::Result<Reply> {
     let mut stream = TcpStream::connect_timeout(&server, PATIENCE)?;
     stream.set_read_timeout(Some(PATIENCE))?;
     stream.set_write_timeout(Some(PATIENCE))?;

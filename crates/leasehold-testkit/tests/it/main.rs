@@ -4,6 +4,7 @@
 mod faulty_store;
 mod flawed_stores;
 mod kubernetes;
+mod lab;
 mod memory;
 mod observed;
 mod postgres;
