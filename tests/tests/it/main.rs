@@ -21,6 +21,7 @@ mod firewalls;
 mod forced;
 mod handoffs;
 mod healing;
+mod network;
 mod pause;
 mod queues;
 mod refusals;

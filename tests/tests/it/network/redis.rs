@@ -1,0 +1,160 @@
+//! Redis behind sentinels, and as a Cluster.
+
+use super::{assert_terms_follow_each_other, candidate, work_of};
+use crate::REPLICA;
+use leasehold_testkit::{
+    lab::{self, Lab, RedisCluster, Sentinels},
+    steps::blocking_eventually,
+};
+use leasehold_tests::{History, Replica, Site, What};
+use std::time::Duration;
+
+const SERVERS: [&str; 3] = ["r1", "r2", "r3"];
+const SENTINELS: [&str; 3] = ["s1", "s2", "s3"];
+const TTL: Duration = Duration::from_secs(10);
+/// A failover takes 4 to 6 s, which is well within half of this ttl.
+const FAILOVER_TTL: Duration = Duration::from_secs(18);
+
+fn has_lost(replica: &Replica) -> bool {
+    replica.count(|what| matches!(what, What::Lost { .. })) > 0
+}
+
+/// Waits until the leader has worked for `time` longer, or has lost its lease. Returns whether it has kept it.
+fn keeps_its_lease(leader: &Replica, since: u64, time: Duration) -> bool {
+    let until = since + u64::try_from(time.as_nanos()).unwrap();
+    leader.heard("a loss, or further work", |said| match said.what {
+        What::Trusted { to, .. } => to > until,
+        What::Lost { .. } => true,
+        _ => false,
+    });
+    !has_lost(leader)
+}
+
+/// Cuts the leader off together with `zone`, and checks that its work ends before that of its successor begins.
+fn a_cut_off_zone_has_no_leader(lab: &Lab, url: String, zone: &[&str]) {
+    let site = Site::at(url, REPLICA);
+    lab.add_host("a");
+    lab.add_host("b");
+    let mut leader = candidate(lab, "a", &site, TTL);
+    leader.acquired();
+    let mut successor = candidate(lab, "b", &site, TTL);
+    successor.campaigning();
+    leader.renews(1);
+
+    lab.isolate(&[zone, &["a"]].concat());
+    successor.acquired();
+    assert!(keeps_its_lease(&successor, History::now(), Duration::from_secs(2)));
+    assert_terms_follow_each_other(&work_of([&leader, &successor]));
+}
+
+#[test]
+fn extended_real_deadline_a_primary_that_is_cut_off_with_its_sentinel_renews_nothing() {
+    lab::run(|lab| a_cut_off_zone_has_no_leader(lab, Sentinels::start(lab, &SERVERS).url(), &["r1"]));
+}
+
+/// The replica in the zone still confirms each write, while the other one is promoted.
+#[test]
+fn extended_real_deadline_a_primary_that_is_cut_off_with_one_of_its_replicas_renews_nothing() {
+    lab::run(|lab| {
+        let url = Sentinels::start_apart(lab, &SERVERS, &SENTINELS).url();
+        a_cut_off_zone_has_no_leader(lab, url, &["r1", "r2", "s1"]);
+    });
+}
+
+fn service_goes_on_without(lab: &Lab, hosts: &[&str]) {
+    let site = Site::at(Sentinels::start_apart(lab, &SERVERS, &SENTINELS).url(), REPLICA);
+    lab.add_host("a");
+    lab.add_host("b");
+    let mut leader = candidate(lab, "a", &site, TTL);
+    leader.acquired();
+    let mut successor = candidate(lab, "b", &site, TTL);
+    successor.campaigning();
+
+    for host in hosts {
+        lab.power_off(host);
+    }
+    assert!(keeps_its_lease(&leader, History::now(), TTL * 3 / 2), "{}", leader.complaints());
+    leader.stop();
+    successor.acquired();
+}
+
+#[test]
+fn extended_real_deadline_the_loss_of_all_sentinels_costs_no_lease() {
+    lab::run(|lab| service_goes_on_without(lab, &SENTINELS));
+}
+
+#[test]
+fn extended_real_deadline_the_loss_of_all_replicas_costs_no_lease() {
+    lab::run(|lab| service_goes_on_without(lab, &SERVERS[1..]));
+}
+
+/// Lets the primary `r1` lose power, while six leaders renew at moments that are spread over their interval.
+fn a_power_loss_costs_no_lease(lab: &Lab, url: String, is_on_r1: impl Fn(&str) -> bool) {
+    let site = Site::at(url, REPLICA);
+    lab.add_host("a");
+    let mut leaders = Vec::new();
+    for _ in 0..6 {
+        site.next_lease();
+        while !is_on_r1(&site.lease()) {
+            site.next_lease();
+        }
+        let mut leader = candidate(lab, "a", &site, FAILOVER_TTL);
+        let acquired = leader.acquired();
+        assert!(keeps_its_lease(&leader, acquired.at, FAILOVER_TTL / 3 / 6));
+        leaders.push(leader);
+    }
+
+    lab.power_off("r1");
+    let since = History::now();
+    let losers: Vec<_> =
+        leaders.iter().filter(|leader| !keeps_its_lease(leader, since, FAILOVER_TTL)).collect();
+    assert!(losers.is_empty(), "{} of 6 leases were lost: {}", losers.len(), losers[0].complaints());
+}
+
+#[test]
+fn extended_real_deadline_a_primary_without_power_costs_no_lease_behind_sentinels() {
+    lab::run(|lab| a_power_loss_costs_no_lease(lab, Sentinels::start(lab, &SERVERS).url(), |_| true));
+}
+
+#[test]
+fn extended_real_deadline_a_primary_without_power_costs_no_lease_in_a_cluster() {
+    lab::run(|lab| {
+        let cluster = RedisCluster::start(lab, &[["r1", "r4"], ["r2", "r5"], ["r3", "r6"]]);
+        // Another node would answer with a redirection.
+        let is_on_r1 = |lease: &str| cluster.cli("r1", &["EXISTS", lease]).unwrap().number().is_some();
+        a_power_loss_costs_no_lease(lab, cluster.url(), is_on_r1);
+    });
+}
+
+/// No time limit of the driver ends within this test, so only the word of the sentinels can move the connections.
+#[test]
+fn extended_requests_watches_and_sessions_leave_a_primary_without_power() {
+    lab::run(|lab| {
+        let sentinels = Sentinels::start(lab, &SERVERS);
+        let site = Site::at(
+            format!("{}?timeout=60s&response_timeout=60s&wait=1&wait_timeout=30s", sentinels.url()),
+            REPLICA,
+        );
+        lab.add_host("a");
+        let start =
+            |id| site.replica(id).on_host(lab, "a").with_default_timeouts().flags("--crash-witness").elect();
+        let mut leader = start("leader");
+        leader.acquired();
+        let mut successor = start("successor");
+        successor.campaigning();
+        let channels = |host, pattern| {
+            sentinels.cli(host, &["PUBSUB", "CHANNELS", pattern]).unwrap().text().lines().count()
+        };
+        blocking_eventually("both watch", || channels("r1", "*:echo") == 2);
+
+        lab.power_off("r1");
+        let since = History::now();
+        blocking_eventually("watches and a session have moved", || {
+            let primary = sentinels.primary_named_by("r2").unwrap();
+            primary != "r1" && channels(primary, "*:echo") == 2 && channels(primary, "*:session:*") > 0
+        });
+        leader.stop();
+        let waited = Duration::from_nanos(successor.acquired().at - since);
+        assert!(waited < Duration::from_secs(60), "a time limit has run out: {waited:?}");
+    });
+}
