@@ -354,15 +354,22 @@ impl Link {
         }
         let members = &self.config.members;
 
-        let attempts = (history.next_number..history.next_number + members.len()).map(|number| async move {
-            let channel = self.connect_to(&members[number % members.len()]).await?;
-            if members.len() > 1 {
-                probe(&channel, self.limits().request()).await?;
-            }
-            Ok(Connection { channel, number })
-        });
-        let connecting =
-            first_ok(self.limits().renewal_patience(), attempts.collect(), Failure::is_permanent);
+        let numbers = history.next_number..history.next_number + members.len();
+        let attempt = || async {
+            let attempts = numbers.clone().map(|number| async move {
+                let channel = self.connect_to(&members[number % members.len()]).await?;
+                if members.len() > 1 {
+                    probe(&channel, self.limits().request()).await?;
+                }
+                Ok(Connection { channel, number })
+            });
+            first_ok(self.limits().renewal_patience(), attempts.collect(), Failure::is_permanent)
+                .await
+                .unwrap_or_else(|| Err(Failure::timeout(Duration::ZERO)))
+        };
+        // The attempt at each member has its own limit.
+        let address = self.config.address();
+        let connecting = self.limits().dial(&address, Duration::MAX, attempt);
 
         // Advance the number before awaiting, so that if the caller stops waiting, the next caller begins
         // with the next member.

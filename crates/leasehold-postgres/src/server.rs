@@ -192,7 +192,7 @@ impl Server {
         let limit = self.limits.connect(HOST_LOGIN_ROUND_TRIPS);
         match self
             .limits
-            .open(OVERALL_LOGIN_ROUND_TRIPS, || {
+            .dial(&self.config.address(), self.limits.connect(1) * OVERALL_LOGIN_ROUND_TRIPS, || {
                 log_in(&client_config, tls, limit, self.config.allows_read_only)
             })
             .await

@@ -44,8 +44,7 @@ const MAX_THROTTLE_PAUSE: Duration = Duration::from_secs(1);
 
 /// The time limit for logging in at one member, in round trips.
 ///
-/// This limit and the next two apply only by default. If `connect_timeout` is configured, that timeout is
-/// used instead, and is not multiplied.
+/// If `connect_timeout` is configured, it replaces this limit and that of a caller, and is not multiplied.
 const LOGIN_ROUND_TRIPS: u32 = 3;
 /// The limit for trying all members. It is longer, so that a silent member does not hide another's refusal.
 const OPEN_ROUND_TRIPS: u32 = LOGIN_ROUND_TRIPS + 1;
@@ -204,7 +203,8 @@ impl Link {
                 .await
                 .unwrap_or(Err(Error::NoHosts))
         };
-        let (client, member) = match limits.open(OPEN_ROUND_TRIPS, attempt).await {
+        let limit = limits.connect(1) * OPEN_ROUND_TRIPS;
+        let (client, member) = match limits.dial(&self.config.address(), limit, attempt).await {
             Some(Ok(connection)) => connection,
             Some(Err(Error::AuthFailed)) => return Err(driver_error(&Error::AuthFailed)),
             _ => return Err(self.diagnose_no_connection().await),

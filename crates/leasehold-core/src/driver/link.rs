@@ -1,10 +1,11 @@
-//! Building blocks for drivers that talk to a server: time limits, batches, hedged requests, connection
-//! pools, DNS lookups, and credentials.
+//! Building blocks for drivers that talk to a server: time limits, batches, hedged requests, dialling,
+//! connection pools, DNS lookups, and credentials.
 //!
 //! Not part of the stable API.
 
 mod batch;
 mod credentials;
+mod dial;
 mod hedge;
 mod limits;
 mod pool;

@@ -3,28 +3,33 @@
 //! Each lookup runs on a dedicated thread, because the application may fill tokio's blocking pool. The lookup
 //! continues after a connection attempt times out, and the next attempt uses its answer. Otherwise a resolver
 //! that is slower than the connect timeout would prevent every connection.
+//!
+//! The last good answer for each name is kept, and stands in while the resolver is slow or fails. A resolver
+//! that answers in time always decides, so a name that moves in a failover is followed at once.
 
 use crate::{BootClock, Clock, Moment, sync::lock};
 use std::{
     collections::BTreeMap,
     io,
     net::{IpAddr, SocketAddr, ToSocketAddrs},
+    pin::pin,
     sync::{Arc, Mutex},
     thread,
     time::Duration,
 };
-use tokio::sync::watch;
+use tokio::{sync::watch, time::timeout};
 
 /// A lookup that takes at least this long counts as slow. This is half of the shortest connect timeout.
-/// Faster answers are not cached, so a name that moves in a failover is followed at once.
 const SLOW_THRESHOLD: Duration = Duration::from_millis(500);
-/// How long a slow answer is used, unless a later one replaces it. This outlasts the pauses between attempts.
-const CACHE_TTL: Duration = Duration::from_secs(60);
 /// The maximum number of concurrent lookups of one name. Several are allowed because a lookup may be stuck
 /// waiting for a lost packet.
 const MAX_THREADS_PER_NAME: usize = 4;
+/// Parts of the errors by which glibc, macOS, musl and Windows report that a name has no address. The standard
+/// library does not pass on the resolver's code.
+const NO_SUCH_NAME: [&str; 4] =
+    ["not known", "No address associated", "does not resolve", "(os error 11001)"];
 
-/// The names whose lookup is running, or was slow. Like the system's resolver, all stores share them.
+/// The names that have been looked up. Like the system's resolver, all stores share them.
 static NAMES: Mutex<BTreeMap<String, NameState>> = Mutex::new(BTreeMap::new());
 
 type Answer = Result<Vec<SocketAddr>, Arc<io::Error>>;
@@ -33,7 +38,7 @@ type Answer = Result<Vec<SocketAddr>, Arc<io::Error>>;
 #[derive(Default)]
 struct NameState {
     running: Option<RunningLookup>,
-    cached: Option<CachedAnswer>,
+    last_good: Option<Vec<SocketAddr>>,
 }
 
 impl NameState {
@@ -74,12 +79,6 @@ struct RunningLookup {
     answer_tx: watch::Sender<Option<Answer>>,
 }
 
-/// The result of a slow lookup.
-struct CachedAnswer {
-    addresses: Vec<SocketAddr>,
-    expires_at: Moment,
-}
-
 /// An error that names a slow DNS lookup as the reason why a store cannot connect.
 #[derive(Debug, Clone, thiserror::Error)]
 #[error(
@@ -92,11 +91,12 @@ pub struct SlowLookup {
 
 /// Resolves a host name or an IP address to socket addresses.
 ///
-/// An answer that took 500 ms or more is cached for up to a minute, for the whole process. A call that is
-/// served from the cache also refreshes it in the background.
+/// If the resolver fails, or has had no answer for 500 ms, this returns the last good answer that the process
+/// got for the name. An answer that the name does not exist is no such failure.
 ///
 /// # Errors
-/// Fails if the system's resolver does, or if no thread can be started.
+/// Fails if the name does not exist. Without an earlier answer, it also fails if the system's resolver does,
+/// or if no thread can be started.
 pub async fn lookup(host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
     if let Ok(ip) = host.parse::<IpAddr>() {
         return Ok(vec![SocketAddr::new(ip, port)]);
@@ -118,67 +118,83 @@ pub fn slow_lookup(address: &str) -> Option<SlowLookup> {
         let waited = now.since(running.started_at);
         // Skip the scheme, which may equal a host name.
         let is_in_address = address.split(['/', ',', ':', '@']).skip(1).any(|part| part == host);
-        // With a cached answer, no connection waits for the lookup.
-        if is_in_address && waited >= SLOW_THRESHOLD && state.cached.is_none() {
+        // With an earlier answer, no connection waits for the lookup.
+        if is_in_address && waited >= SLOW_THRESHOLD && state.last_good.is_none() {
             return Some(SlowLookup { host: host.clone(), waited });
         }
     }
     None
 }
 
-/// Returns the cached addresses of `host`, or else waits for a lookup. `resolve` is the blocking resolver,
-/// which tests replace.
+/// Returns the answer of a fresh lookup, or else the last good one. `resolve` is the blocking resolver, which
+/// tests replace.
 async fn lookup_with(
     host: &str,
     resolve: impl FnOnce(&str) -> io::Result<Vec<SocketAddr>> + Send + 'static,
 ) -> io::Result<Vec<SocketAddr>> {
-    let mut answer_rx = {
+    let patience;
+    let answer_rx = {
         let mut names = lock(&NAMES);
-        names.retain(|_, state| {
-            state.cached.take_if(|cached| cached.expires_at <= BootClock.now());
-            state.running.is_some() || state.cached.is_some()
-        });
-
-        // Look the name up even if an answer is cached, so that the cache is refreshed.
         let state = names.entry(host.to_owned()).or_default();
-        let answer_rx = state.join_or_start_lookup(host, resolve)?;
-        if let Some(cached) = &state.cached {
-            return Ok(cached.addresses.clone());
-        }
-        answer_rx
+        // The time counts from the start of the shared lookup, so that it does not use up each attempt anew.
+        let waited = state.running.as_ref().map(|running| BootClock.now().since(running.started_at));
+        patience = SLOW_THRESHOLD.saturating_sub(waited.unwrap_or_default());
+        state.join_or_start_lookup(host, resolve)
     };
+    let mut fresh = pin!(async {
+        let answer = answer_rx?.wait_for(Option::is_some).await.map_err(io::Error::other)?.clone();
+        let addresses = answer.transpose().map_err(|error| io::Error::new(error.kind(), error))?;
+        // The default is never used, because `wait_for` has seen an answer.
+        io::Result::Ok(addresses.unwrap_or_default())
+    });
 
-    let answer = answer_rx.wait_for(Option::is_some).await.map_err(io::Error::other)?.clone();
-    let addresses = answer.transpose().map_err(|error| io::Error::new(error.kind(), error))?;
-    // The default is never used, because `wait_for` has seen an answer.
-    Ok(addresses.unwrap_or_default())
+    let failure = match timeout(patience, &mut fresh).await {
+        Ok(Ok(addresses)) => return Ok(addresses),
+        Ok(Err(error)) => Some(error),
+        Err(_) => None,
+    };
+    let last_good = lock(&NAMES).get(host).and_then(|state| state.last_good.clone());
+    match (last_good, failure) {
+        (Some(addresses), failure) => {
+            let error = failure.map(|error| error.to_string());
+            tracing::info!(host, error, "the lookup of a name is slow or has failed; using its last answer");
+            Ok(addresses)
+        }
+        (None, Some(error)) => Err(error),
+        (None, None) => fresh.await,
+    }
 }
 
-/// Resolves `host` on a new thread. Unless another thread was faster, it publishes the answer, and updates
-/// the cache: a slow success is stored, and any other answer clears the name's cached addresses.
+/// Resolves `host` on a new thread. Unless another thread was faster, it publishes the answer, and remembers
+/// it.
 fn spawn_resolver(
     host: String,
     answer_tx: watch::Sender<Option<Answer>>,
     resolve: impl FnOnce(&str) -> io::Result<Vec<SocketAddr>> + Send + 'static,
 ) -> io::Result<()> {
-    let started_at = BootClock.now();
     thread::Builder::new().name("leasehold-dns".to_owned()).spawn(move || {
         let answer = resolve(&host).map_err(Arc::new);
-        let now = BootClock.now();
-        let cached = match &answer {
-            Ok(addresses) if now.since(started_at) >= SLOW_THRESHOLD => {
-                Some(CachedAnswer { addresses: addresses.clone(), expires_at: now.after(CACHE_TTL) })
-            }
-            _ => None,
-        };
-
         let mut names = lock(&NAMES);
-        if answer_tx.borrow().is_none() {
-            names.insert(host, NameState { running: None, cached });
-            answer_tx.send_replace(Some(answer));
+        if answer_tx.borrow().is_some() {
+            return;
         }
+
+        let state = names.entry(host).or_default();
+        state.running = None;
+        match &answer {
+            Ok(addresses) => state.last_good = Some(addresses.clone()),
+            // The address of a deleted name may soon belong to another server, with other leases.
+            Err(error) if is_no_such_name(error) => state.last_good = None,
+            Err(_) => {}
+        }
+        answer_tx.send_replace(Some(answer));
     })?;
     Ok(())
+}
+
+fn is_no_such_name(error: &io::Error) -> bool {
+    let message = error.to_string();
+    NO_SUCH_NAME.iter().any(|part| message.contains(part))
 }
 
 #[cfg(test)]
@@ -191,8 +207,16 @@ mod tests {
 
     const HOST: &str = "slow.invalid";
 
-    async fn wait_for_the_lookup() {
-        while lock(&NAMES).get(HOST).is_some_and(|name| name.running.is_some()) {
+    fn addresses(last: u8) -> Vec<SocketAddr> {
+        vec![SocketAddr::from(([127, 0, 0, last], 0))]
+    }
+
+    fn resolver_error(reason: &str) -> io::Error {
+        io::Error::other(format!("failed to lookup address information: {reason}"))
+    }
+
+    async fn wait_for_the_lookup(host: &str) {
+        while lock(&NAMES).get(host).is_some_and(|name| name.running.is_some()) {
             sleep(Duration::from_millis(5)).await;
         }
     }
@@ -209,8 +233,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn slow_lookup_is_reported_in_errors_and_cached_until_refreshed() {
-        let [old, new] = [1, 2].map(|last| vec![SocketAddr::from(([127, 0, 0, last], 0))]);
+    async fn slow_lookup_is_reported_in_errors_and_serves_the_next_attempt() {
         let (answer_tx, answer_rx) = mpsc::channel();
         assert!(lookup_with(HOST, move |_| Ok(answer_rx.recv().unwrap())).now_or_never().is_none());
         sleep(SLOW_THRESHOLD).await;
@@ -222,12 +245,35 @@ mod tests {
         assert!(error_blames_lookup("etcd://a:2379,slow.invalid:2379"));
         assert!(!error_blames_lookup("etcd://not-slow.invalid:2379"));
 
-        answer_tx.send(old.clone()).unwrap();
-        wait_for_the_lookup().await;
-        for expected in [&old, &new] {
-            let moved = new.clone();
-            assert_eq!(&lookup_with(HOST, |_| Ok(moved)).await.unwrap(), expected);
-            wait_for_the_lookup().await;
-        }
+        answer_tx.send(addresses(1)).unwrap();
+        wait_for_the_lookup(HOST).await;
+        let (_answer_tx, answer_rx) = mpsc::channel();
+        let answer = lookup_with(HOST, move |_| answer_rx.recv().map_err(io::Error::other)).await;
+        assert_eq!(answer.unwrap(), addresses(1));
+    }
+
+    #[tokio::test]
+    async fn quick_answer_stands_in_for_a_slow_lookup_until_that_ends() {
+        let host = "slower.invalid";
+        lookup_with(host, |_| Ok(addresses(1))).await.unwrap();
+        let (answer_tx, answer_rx) = mpsc::channel();
+        let answer =
+            lookup_with(host, move |_| answer_rx.recv_timeout(SLOW_THRESHOLD * 20).map_err(io::Error::other));
+        assert_eq!(answer.await.unwrap(), addresses(1));
+
+        answer_tx.send(addresses(2)).unwrap();
+        wait_for_the_lookup(host).await;
+        let answer = lookup_with(host, |_| Err(resolver_error("Temporary failure in name resolution"))).await;
+        assert_eq!(answer.unwrap(), addresses(2));
+    }
+
+    #[tokio::test]
+    async fn deleted_name_loses_its_last_answer() {
+        let host = "deleted.invalid";
+        lookup_with(host, |_| Ok(addresses(1))).await.unwrap();
+        // If the resolver's thread stalls, this call still gets the last answer.
+        lookup_with(host, |_| Err(resolver_error("Name or service not known"))).await.ok();
+        wait_for_the_lookup(host).await;
+        lookup_with(host, |_| Err(resolver_error("Temporary failure in name resolution"))).await.unwrap_err();
     }
 }

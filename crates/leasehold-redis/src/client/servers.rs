@@ -202,11 +202,8 @@ impl Servers {
 
     /// Opens a connection with `attempt`, within an overall limit that allows for `round_trips` round trips.
     ///
-    /// - By default, each round trip gets the round-trip limit of `Limits`: with a ttl of 30 s, 3 round trips
-    ///   get 3 × 5 s. `Limits::open` enforces this, and calls `attempt` again if it is slow.
-    /// - If a connect timeout is configured, each round trip gets that timeout: with `timeout=2s`, 3 round
-    ///   trips get 6 s. `Limits::open` then calls `attempt` once and sets no deadline, so the outer timeout
-    ///   here ends an attempt that hangs.
+    /// Each round trip gets the round-trip limit of `Limits`, or the configured connect timeout. `attempt` is
+    /// called again while the server is silent.
     async fn with_connect_timeout<T, F: Future<Output = Result<T, RedisError>>>(
         &self,
         round_trips: u32,
@@ -218,10 +215,9 @@ impl Servers {
         let time_per_round_trip = limits.connect(1);
         let overall_limit = time_per_round_trip * round_trips;
         let uses_tls = self.config.tls.is_some();
-        match timeout(overall_limit, Box::pin(limits.open(round_trips, attempt))).await {
-            Ok(Some(result)) => result.map_err(|error| connect_error(&error, uses_tls)),
-            // Either `Limits::open` or the outer timeout has given up.
-            _ => Err(timeout_error(overall_limit, uses_tls)),
+        match limits.dial(&self.config.address(), overall_limit, attempt).await {
+            Some(result) => result.map_err(|error| connect_error(&error, uses_tls)),
+            None => Err(timeout_error(overall_limit, uses_tls)),
         }
     }
 }

@@ -3,7 +3,7 @@
 //! A slow server and a dead connection look alike. So after a short hedge delay, [`Limits::patience`],
 //! another connection is tried, while the first request continues until its time limit.
 
-use super::{hedge::run_hedged, renewal::is_renewal};
+use super::{dial::redial, hedge::run_hedged, renewal::is_renewal};
 use crate::{
     BootClock, Clock, StoreErrorKind,
     driver::{
@@ -15,9 +15,14 @@ use std::{
     sync::atomic::{AtomicU64, Ordering::Relaxed},
     time::Duration,
 };
+use tokio::time::Instant;
 
 /// The lower bound of [`Limits::patience`].
 const MIN_HEDGE_DELAY: Duration = Duration::from_secs(1);
+/// The usual time between two attempts of [`Limits::dial`].
+const MIN_DIAL_INTERVAL: Duration = Duration::from_secs(1);
+/// How long a slow handshake lengthens that time. One stall must not slow down a failover on another day.
+const HANDSHAKE_MEMORY: Duration = Duration::from_secs(60);
 /// The ttl that is assumed until a lease is requested.
 const ASSUMED_TTL: Duration = Duration::from_secs(30);
 /// How many round trips must fit into a ttl. No operation on a lease needs more.
@@ -53,6 +58,10 @@ pub struct Limits {
     shortest_ttl: AtomicMillis,
     /// An estimate of recent latency. A slow response raises it at once; a fast one at most halves it.
     latency: AtomicMillis,
+    /// How long the last successful attempt to connect took.
+    handshake_time: AtomicMillis,
+    /// When that attempt ended, on the boot clock.
+    connected_at: AtomicMillis,
 }
 
 impl Limits {
@@ -188,23 +197,46 @@ impl Limits {
         run_hedged(hedge_delay, self.for_caller(self.request()), || self.timed(attempt())).await
     }
 
-    /// Opens a connection whose handshake takes `round_trips` round trips.
+    /// Opens a connection to `store`, which is an address for the log.
     ///
-    /// By default, a slow attempt is hedged with further ones, because an attempt that began during an outage
-    /// may never end. Returns `None` if the [connect limit](Self::connect) elapses before any attempt ends.
+    /// While the first attempt has no outcome, a new one begins about every second, or less often if the
+    /// server was just found slow. So `attempt` should include the lookup and the search for the server, and
+    /// must not dial in turn. The first attempt runs to its end. Up to four later ones run beside it, and each
+    /// of those is dropped after 2, 4 or 8 intervals.
     ///
-    /// If [`Self::connect_timeout`] is set, `attempt` is called only once, and must enforce that timeout
-    /// itself.
-    pub async fn open<T, E, F: Future<Output = Result<T, E>>>(
+    /// Returns the first success, or the failure of the first attempt. After `limit`, returns the latest error
+    /// of a later attempt, or `None` if none has failed.
+    pub async fn dial<T, E, F: Future<Output = Result<T, E>>>(
         &self,
-        round_trips: u32,
+        store: &str,
+        limit: Duration,
         mut attempt: impl FnMut() -> F,
     ) -> Option<Result<T, E>> {
-        match self.connect_timeout {
-            Some(_) => Some(attempt().await),
-            None => run_hedged(self.round_trip_limit(), self.connect(round_trips), attempt).await,
-        }
+        redial(store, self.dial_interval(), limit, || self.time_handshake(attempt())).await
     }
+
+    /// Returns the time between two attempts to connect. A slow server gets the time that it has just needed,
+    /// because further handshakes would only add to its load.
+    fn dial_interval(&self) -> Duration {
+        let age = boot_time().saturating_sub(self.connected_at.get().unwrap_or_default());
+        let handshake_time = if age < HANDSHAKE_MEMORY { self.handshake_time.get() } else { None };
+        let usual_time = (handshake_time.unwrap_or_default() * 3 / 2).min(self.round_trip_limit());
+        // Slow answers and a long `response_timeout` show a slow server, too.
+        usual_time.max(self.renewal_patience() / 2).max(MIN_DIAL_INTERVAL)
+    }
+
+    /// Awaits an attempt to connect, and records its duration if it succeeds.
+    async fn time_handshake<T, E>(&self, attempt: impl Future<Output = Result<T, E>>) -> Result<T, E> {
+        let began_at = Instant::now();
+        let connection = attempt.await?;
+        self.handshake_time.set(began_at.elapsed());
+        self.connected_at.set(boot_time());
+        Ok(connection)
+    }
+}
+
+fn boot_time() -> Duration {
+    Duration::from_nanos(BootClock.now().as_nanos())
 }
 
 fn parse_timeout(parameters: &mut Parameters, name: &str) -> Result<Option<Duration>, StoreErrorKind> {
