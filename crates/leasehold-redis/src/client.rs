@@ -3,13 +3,14 @@
 //!
 //! Ordinary requests share one connection; pub/sub, `WAIT` and queries to the sentinels have their own. If an
 //! answer on the shared connection is late, it is *doubted*: the server may be slow, or the connection may be
-//! dead. The next request then opens a new one, and renewals are sent on both. A Cluster connection is
-//! instead replaced in the background.
+//! dead. The next request then opens a new one and pings the old one, and uses whichever is ready first.
+//! Renewals are sent on both. A Cluster connection is instead replaced in the background.
 //!
 //! ```text
 //! batch        combines concurrent script calls into one
 //! connection   a connection to one server or to a Cluster
 //! cluster      follows the redirections of a Cluster
+//! failover     ends the wait for a server that has been replaced
 //! pubsub       opens pub/sub connections
 //! replicas     separate connections for writes that wait for replicas
 //! sentinels    asks the sentinels for the primary, before connecting and after each answer
@@ -23,6 +24,7 @@
 mod batch;
 mod cluster;
 mod connection;
+mod failover;
 mod pubsub;
 mod replicas;
 mod sentinels;
@@ -40,11 +42,11 @@ use crate::{
 use futures_util::future::{FutureExt, Shared as SharedFuture, join, join_all};
 use leasehold_core::{
     AttemptId, BootClock, BoxFuture, Clock, StoreErrorKind,
-    backoff::{Retry, until},
+    backoff::{self, Retry, until},
     driver::{
         DriverError, ServerClock,
         address::Host,
-        link::{Batcher, either_ok, is_renewal},
+        link::{Batcher, either_ok, first_ok, is_renewal},
         or_doubt,
     },
     sync::lock,
@@ -56,7 +58,7 @@ use servers::{Primaries, Servers};
 use shards::{Probe, Shards};
 use std::{
     pin::Pin,
-    sync::{Arc, Mutex, MutexGuard},
+    sync::{Arc, Mutex, MutexGuard, atomic::AtomicU32},
     task::{Context, Poll},
     time::Duration,
 };
@@ -64,7 +66,13 @@ use tokio::{
     runtime::Handle,
     sync::{oneshot, watch},
     task::{AbortHandle, JoinSet},
+    time::{Instant, sleep},
 };
+
+/// How long a doubted connection may still answer after a new one was refused, before callers get that error.
+const RECOVERY_GRACE: Duration = Duration::from_millis(250);
+/// How long a node of a Cluster may take to accept a pub/sub connection before the next one is tried as well.
+const NODE_HEAD_START: Duration = Duration::from_secs(1);
 
 /// The connections to the servers of one store. Clones share them; [`close`](Self::close) ends the background
 /// tasks.
@@ -80,6 +88,8 @@ struct Inner {
     batcher: Batcher<Arc<Request>, batch::BatchOutcome>,
     replicas: WaitPool,
     sentinels: watch::Sender<Sentinels>,
+    /// The most replicas that the primary has shown since most sentinels last confirmed it.
+    most_replicas: AtomicU32,
     shards: Shards,
     // A std mutex, because it is never held across an await.
     state: Mutex<State>,
@@ -97,6 +107,8 @@ struct State {
     attempt: Option<Attempt>,
     /// The latest check of whether the address leads to several servers.
     probe: Option<Probe>,
+    /// When a request or a probe last timed out.
+    timed_out_at: Option<Instant>,
     retry: Retry,
     /// The tokio runtime for the connections: the one on which the store was opened.
     runtime: Handle,
@@ -151,6 +163,7 @@ impl State {
             generation: 0,
             attempt: None,
             probe: None,
+            timed_out_at: None,
             retry: Retry::new(),
             runtime,
             runtime_canary,
@@ -181,6 +194,15 @@ impl State {
         }
     }
 
+    /// Returns the shared connection, unless it is missing or doubted.
+    fn usable_connection(&self) -> Option<(Connection, Generation)> {
+        if self.is_doubted { None } else { Some((self.connection.clone()?, self.generation)) }
+    }
+
+    fn doubted_connection(&self) -> Option<(Connection, Generation)> {
+        if self.is_doubted { Some((self.connection.clone()?, self.generation)) } else { None }
+    }
+
     fn spawn(&mut self, task: impl Future<Output = ()> + Send + 'static) -> AbortHandle {
         // Reap finished tasks, which the set would otherwise keep forever.
         while self.tasks.try_join_next().is_some() {}
@@ -198,6 +220,7 @@ impl Client {
             batcher: Batcher::default(),
             replicas: WaitPool::default(),
             sentinels: Sentinels::channel(&config.target),
+            most_replicas: AtomicU32::new(0),
             shards: Shards::default(),
             state: Mutex::new(State::on_current_runtime()),
         });
@@ -291,8 +314,7 @@ impl Client {
         if !is_renewal() {
             return None;
         }
-        let state = self.lock_on_live_runtime();
-        if state.is_doubted { Some((state.connection.clone()?, state.generation)) } else { None }
+        self.lock_on_live_runtime().doubted_connection()
     }
 
     /// Sends a request until its answer is final. The first try uses the connection `first`, if given.
@@ -310,10 +332,10 @@ impl Client {
             };
             let (connection, generation) =
                 result.map_err(|error| error.with_unknown(history.may_have_run))?;
-            let server = if request.is_script() { connection.sentinel_host() } else { None };
-            let pending = self.send(connection, generation, request.clone());
+            let pending = self.send(connection.clone(), generation, request.clone());
+            let pending = self.unless_sentinels_replace(connection.sentinel_host(), pending);
             let answer = or_doubt(doubt_after, pending, || self.doubt_connection(generation)).await;
-            if let Some(value) = self.resolve_answer(request, server, answer, &mut history).await? {
+            if let Some(value) = self.resolve_answer(request, &connection, answer, &mut history).await? {
                 return Ok(Answer { value, is_repeated: history.may_have_run });
             }
         }
@@ -336,16 +358,16 @@ impl Client {
     /// Returns the answer if it is final, or `None` if the request must be sent again. In that case, records
     /// this try in `history`.
     ///
-    /// `server` is the primary that the sentinels had named, if any. Its answer is *outdated* if they have
-    /// replaced it since, because the new primary may lack the write.
+    /// An answer is *outdated* if the sentinels have since replaced the server of `connection`, because the new
+    /// primary may lack the write.
     async fn resolve_answer<T>(
         &self,
         request: &Request,
-        server: Option<Arc<Host>>,
+        connection: &Connection,
         answer: Result<T, RedisError>,
         history: &mut RetryHistory,
     ) -> Result<Option<T>, DriverError> {
-        let is_outdated = self.is_outdated(server, answer.as_ref().err()).await?;
+        let is_outdated = self.is_outdated(connection, request, answer.as_ref().err()).await?;
         let may_have_run = match answer {
             Ok(answer) if !is_outdated => return Ok(Some(answer)),
             // A request follows at most one failover.
@@ -388,7 +410,7 @@ impl Client {
             let answer = connection.execute(&request).await;
             match &answer {
                 Ok(_) => client.on_answer(generation),
-                Err(error) if error.is_timeout() => client.doubt_connection(generation),
+                Err(error) if error.is_timeout() => client.on_timeout(generation),
                 Err(error) if is_connection_lost(error) => {
                     let cause = match error.kind() {
                         // After a reply that cannot be parsed, the rest of the stream is unusable.
@@ -409,10 +431,8 @@ impl Client {
     async fn connection(&self) -> ConnectResult {
         let attempt = {
             let mut state = self.lock_on_live_runtime();
-            if let Some(connection) = &state.connection
-                && !state.is_doubted
-            {
-                return Ok((connection.clone(), state.generation));
+            if let Some(connection) = state.usable_connection() {
+                return Ok(connection);
             }
             let attempt = state.attempt.clone();
             attempt.unwrap_or_else(|| self.connect(&mut state))
@@ -430,14 +450,27 @@ impl Client {
         let client = self.clone();
         let due = state.retry.due();
         let is_first = state.generation == 0;
+        let doubted = state.doubted_connection();
         state.spawn(async move {
-            if due.is_some() {
-                until(due).await;
-            }
-
-            let secrets = client.config().secrets();
-            let result = client.open_shared_connection(is_first).await;
-            let outcome = client.lock().finish_attempt(result, secrets);
+            let has_doubted = doubted.is_some();
+            let opening = async {
+                if due.is_some() {
+                    until(due).await;
+                }
+                let secrets = client.config().secrets();
+                let result = client.open_shared_connection(is_first).await;
+                if result.is_err() && has_doubted {
+                    sleep(RECOVERY_GRACE).await;
+                }
+                (result, secrets)
+            };
+            let outcome = tokio::select! {
+                (result, secrets) = opening => client.lock().finish_attempt(result, secrets),
+                Some(recovered) = client.recover(doubted) => {
+                    client.lock().attempt = None;
+                    Ok(recovered)
+                }
+            };
             result_tx.send(outcome).ok();
         });
 
@@ -446,9 +479,17 @@ impl Client {
         attempt
     }
 
+    /// Pings a doubted connection, and returns it if it answers. Otherwise a request that has timed out would
+    /// leave it doubted for good, although the server may accept no other.
+    async fn recover(&self, doubted: Option<(Connection, Generation)>) -> Option<(Connection, Generation)> {
+        let (connection, generation) = doubted?;
+        self.send(connection, generation, Arc::new((&mut redis::cmd("PING")).into())).await.ok()?;
+        self.lock().usable_connection()
+    }
+
     async fn open_shared_connection(&self, is_first: bool) -> Result<Connection, DriverError> {
         let connection = if self.has_sentinels() {
-            self.connect_via_sentinels(self.config().limits.response()).await?
+            self.dial_via_sentinels(|| self.find_primary(self.config().limits.response())).await?
         } else {
             self.inner.servers.connect_shared(is_first).await?
         };
@@ -494,6 +535,12 @@ impl Client {
         if state.generation == generation {
             state.is_doubted = true;
         }
+    }
+
+    /// Doubts the connection on which a request or a probe has timed out.
+    fn on_timeout(&self, generation: Generation) {
+        self.lock().timed_out_at = Some(backoff::now());
+        self.doubt_connection(generation);
     }
 
     /// Puts a doubted connection back into use, because an answer shows that it was only slow.
@@ -550,30 +597,28 @@ impl Client {
     /// Opens a pub/sub connection to the primary. In a Cluster, every primary forwards all messages, so a
     /// random one is used.
     ///
-    /// Also returns the server's address if it came from the sentinels, for
-    /// [`is_replaced`](Self::is_replaced).
-    pub(crate) async fn listen(&self) -> Result<(PubSub, Option<Arc<Host>>), DriverError> {
-        if self.has_sentinels()
-            && let Some(server) =
-                self.connect_via_sentinels(self.config().limits.response()).await?.sentinel_host()
-        {
-            return Ok((self.listen_at(&server).await?, Some(server)));
+    /// Also returns the server's address if it came from the sentinels or the Cluster, for
+    /// [`unless_replaced`](Self::unless_replaced).
+    pub(crate) async fn listen(&self) -> Result<(PubSub, Option<Host>), DriverError> {
+        let servers = &self.inner.servers;
+        if self.has_sentinels() {
+            let attempt = || async {
+                let primary = self.find_primary(self.config().limits.response()).await?;
+                let host = primary.sentinel_host().ok_or(StoreErrorKind::Unreachable)?;
+                Ok((servers.listen_once(&servers.client_for(host)?).await?, Some(host.clone())))
+            };
+            return self.dial_via_sentinels(attempt).await;
         }
         if !self.is_cluster() {
-            return Ok((self.inner.servers.listen(&self.inner.servers.single_client()?).await?, None));
+            return Ok((servers.listen(&servers.single_client()?).await?, None));
         }
 
         let mut nodes = self.primaries().await?.nodes;
         let random_start = usize::from(AttemptId::random().as_bytes()[0]) % nodes.len().max(1);
         nodes.rotate_left(random_start);
-        let mut pubsub_result = Err(StoreErrorKind::Unreachable.into());
-        for node in nodes {
-            pubsub_result = self.listen_at(&node).await;
-            if pubsub_result.is_ok() {
-                break;
-            }
-        }
-        Ok((pubsub_result?, None))
+        let attempts = nodes.into_iter().map(async |node| Ok((self.listen_at(&node).await?, Some(node))));
+        let result = first_ok(NODE_HEAD_START, attempts.collect(), |_| false).await;
+        result.unwrap_or_else(|| Err(StoreErrorKind::Unreachable.into()))
     }
 
     /// Opens a pub/sub connection to `node`.

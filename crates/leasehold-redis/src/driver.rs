@@ -185,7 +185,11 @@ impl RedisDriver {
     }
 
     async fn probe_shards_if_needed(&self, keys: &[Key]) -> Result<(), DriverError> {
-        if self.needs_probe(keys) { Box::pin(self.client.probe_shards(None)).await } else { Ok(()) }
+        if self.needs_probe(keys) {
+            Box::pin(self.client.probe_shards_for(keys.len(), None)).await
+        } else {
+            Ok(())
+        }
     }
 
     /// Whether a refused entry should be retried alone, because other keys of its script may have caused the
@@ -328,9 +332,9 @@ impl RedisDriver {
         loop {
             let chunk_size = self.entries_per_request();
             let chunks = join_all(groups.chunks(chunk_size).map(|groups| self.read_fields(groups))).await;
-            // If the chunk size has changed, the server has just turned out to have hash slots, and the read
-            // is repeated.
-            if chunk_size == self.entries_per_request() {
+            // If the chunk size has fallen, the server has just turned out to have hash slots, or the connection
+            // has been replaced. The read is then repeated.
+            if chunk_size <= self.entries_per_request() || groups.len() == 1 {
                 let listings = chunks.into_iter().collect::<Result<Vec<_>, _>>()?;
                 return Ok(listings.into_iter().flatten().collect());
             }
@@ -568,7 +572,7 @@ impl Driver for RedisDriver {
         let renewals = || swaps.iter().filter(|swap| ChangeKind::of(swap) == ChangeKind::Extension);
         let doubt_after = renewals().filter_map(|swap| swap.ttl).min().map(renewal_patience);
         if self.needs_probe(renewals().map(|swap| &swap.key))
-            && let Err(error) = Box::pin(self.client.probe_shards(doubt_after)).await
+            && let Err(error) = Box::pin(self.client.probe_shards_for(renewals().count(), doubt_after)).await
         {
             return vec![Err(error); swaps.len()];
         }

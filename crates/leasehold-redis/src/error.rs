@@ -125,7 +125,7 @@ pub(crate) fn is_cross_slot(error: &RedisError) -> bool {
 }
 
 /// Formats an error for the operator, with advice if there is any, and without secrets.
-fn describe_error(error: &RedisError) -> String {
+pub(crate) fn describe_error(error: &RedisError) -> String {
     if is_not_redis(error) {
         // The parser's error is only a list of byte positions, one for each line.
         return "what answers at this address is not a Redis server".to_owned();

@@ -10,27 +10,39 @@ pub(crate) struct Script {
     hash: String,
     /// The script's position in the Lua table of [`BATCH`], counted from 1; `None` if it is never batched.
     batch_index: Option<u8>,
+    access: Access,
+}
+
+/// What a script may do to entries.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Access {
+    Read,
+    Write,
 }
 
 /// Defines a script from a file, preceded by the shared helpers in `entry.lua`.
 macro_rules! script {
-    ($name:ident, $file:literal, $batch_index:expr) => {
+    ($name:ident, $file:literal, $batch_index:expr, $access:expr) => {
         pub(crate) static $name: LazyLock<Script> = LazyLock::new(|| {
-            Script::new(concat!(include_str!("scripts/entry.lua"), include_str!($file)), $batch_index)
+            Script::new(
+                concat!(include_str!("scripts/entry.lua"), include_str!($file)),
+                $batch_index,
+                $access,
+            )
         });
     };
 }
 // Compares and swaps a permanent entry, which is a Redis string.
-script!(SWAP, "scripts/swap.lua", Some(1));
+script!(SWAP, "scripts/swap.lua", Some(1), Access::Write);
 // Compares and swaps expiring entries, which are fields of one Redis hash.
-script!(FIELD, "scripts/field.lua", Some(2));
-script!(GET, "scripts/get.lua", Some(3));
-script!(LIST, "scripts/list.lua", Some(4));
+script!(FIELD, "scripts/field.lua", Some(2), Access::Write);
+script!(GET, "scripts/get.lua", Some(3), Access::Read);
+script!(LIST, "scripts/list.lua", Some(4), Access::Read);
 // A renewal never waits for a batch.
-script!(EXTEND, "scripts/extend.lua", None);
+script!(EXTEND, "scripts/extend.lua", None, Access::Write);
 // Moves a lease or a fence mark (the highest accepted fencing token) from the old key layout to the current
 // one, unless it has changed since it was read.
-script!(MIGRATE, "scripts/migrate.lua", None);
+script!(MIGRATE, "scripts/migrate.lua", None, Access::Write);
 
 /// The script that runs a batch. It contains the batchable scripts as functions, whose order must match their
 /// `batch_index`.
@@ -54,7 +66,7 @@ static BATCH: LazyLock<Script> = LazyLock::new(|| {
         "end}\n",
         include_str!("scripts/batch.lua"),
     );
-    Script::new(text, None)
+    Script::new(text, None, Access::Write)
 });
 
 /// A script that reads its second key. The first key only selects the server to which a proxy routes it.
@@ -69,8 +81,8 @@ const MAX_BATCHED_BYTES: usize = 4_096;
 const SCRIPT_HEADER_WORDS: usize = 3;
 
 impl Script {
-    fn new(text: &'static str, batch_index: Option<u8>) -> Self {
-        Self { text, hash: redis::Script::new(text).get_hash().to_owned(), batch_index }
+    fn new(text: &'static str, batch_index: Option<u8>, access: Access) -> Self {
+        Self { text, hash: redis::Script::new(text).get_hash().to_owned(), batch_index, access }
     }
 
     /// Starts a call of the script, to which the caller adds the arguments. In a Cluster, all keys must have
@@ -82,7 +94,15 @@ impl Script {
         for key in keys {
             cmd.arg(key);
         }
-        Request { cmd, script: Some(self), key_count: keys.len(), deletes: false, doubt_after: None }
+        let may_write = self.access == Access::Write;
+        Request {
+            cmd,
+            script: Some(self),
+            key_count: keys.len(),
+            deletes: false,
+            may_write,
+            doubt_after: None,
+        }
     }
 }
 
@@ -96,6 +116,8 @@ pub(crate) struct Request {
     /// Whether the request deletes an entry. Such requests go last in a batch: once a script has deleted a
     /// key, Redis lets its later writes exceed the memory limit.
     pub(crate) deletes: bool,
+    /// Whether the request is a script that may change an entry.
+    pub(crate) may_write: bool,
     /// How long to wait for an answer before the client suspects that the connection is dead. Set for lease
     /// renewals.
     pub(crate) doubt_after: Option<Duration>,
@@ -104,7 +126,14 @@ pub(crate) struct Request {
 impl From<&mut Cmd> for Request {
     /// Takes a command that was built with `redis::cmd(…).arg(…)`, and leaves an empty one in its place.
     fn from(cmd: &mut Cmd) -> Self {
-        Self { cmd: std::mem::take(cmd), script: None, key_count: 0, deletes: false, doubt_after: None }
+        Self {
+            cmd: std::mem::take(cmd),
+            script: None,
+            key_count: 0,
+            deletes: false,
+            may_write: false,
+            doubt_after: None,
+        }
     }
 }
 
@@ -154,6 +183,7 @@ impl Request {
             [batch_index, call.key_count as u8, (call.words().count() - call.key_count) as u8]
         });
         let mut batch = BATCH.call(&keys);
+        batch.may_write = calls.clone().any(|call| call.may_write);
         batch.arg(plan.collect::<Vec<u8>>());
         for argument in calls.flat_map(|call| call.words().skip(call.key_count)) {
             batch.arg(argument);

@@ -31,7 +31,7 @@ use leasehold_core::{
     driver::{DriverError, SessionId, address::Host},
     sync::lock,
 };
-use redis::{Value, aio::PubSub};
+use redis::{RedisError, Value, aio::PubSub};
 use std::{
     collections::BTreeMap,
     sync::{Arc, Mutex},
@@ -167,8 +167,8 @@ struct PrimaryList {
 /// A connection that is subscribed to the session's channel.
 struct Subscriber {
     connection: PubSub,
-    /// The server's address, if it came from the sentinels.
-    sentinel_host: Option<Arc<Host>>,
+    /// The server's address, if it came from the sentinels or the Cluster.
+    server: Option<Host>,
 }
 
 /// One connection to each primary.
@@ -189,16 +189,14 @@ impl Connections {
         let PrimaryList { nodes, is_complete } = list_primaries(client).await?;
         let targets = nodes.iter().filter(|node| replace_all || !self.by_node.contains_key(*node));
         let attempts = join_all(targets.map(async |node| {
-            let (mut connection, sentinel_host) = match node {
-                Some(node) => (client.listen_at(node).await?, None),
+            let (mut connection, server) = match node {
+                Some(node) => {
+                    (client.unless_replaced(Some(node), client.listen_at(node)).await?, Some(node.clone()))
+                }
                 None => client.listen().await?,
             };
-            let response_timeout = client.config().limits.response();
-            match timeout(response_timeout, connection.subscribe(channel)).await {
-                Ok(result) => result.map_err(|error| failure(&error))?,
-                Err(_) => return Err(response_timeout_error(response_timeout)),
-            }
-            Ok((node.clone(), Subscriber { connection, sentinel_host }))
+            answer_of(client, server.as_ref(), connection.subscribe(channel)).await?;
+            Ok((node.clone(), Subscriber { connection, server }))
         }));
 
         let mut result = Ok(());
@@ -223,11 +221,9 @@ impl Connections {
     /// Pings the connections, and removes those that fail or whose server the sentinels have replaced.
     /// Returns `true` if none was removed and, in a Cluster, each primary has a connection.
     async fn check(&mut self, client: &Client) -> bool {
-        let response_timeout = client.config().limits.response();
-        let pings = self.by_node.iter_mut().map(async |(node, Subscriber { connection, sentinel_host })| {
-            let answer = timeout(response_timeout, connection.ping::<Value>()).await;
-            let is_healthy =
-                matches!(answer, Ok(Ok(_))) && !client.is_replaced(sentinel_host.as_deref()).await;
+        let pings = self.by_node.iter_mut().map(async |(node, Subscriber { connection, server })| {
+            let answer = answer_of(client, server.as_ref(), connection.ping::<Value>()).await;
+            let is_healthy = answer.is_ok() && !client.is_replaced(server.as_ref()).await;
             if is_healthy { None } else { Some(node.clone()) }
         });
         let lost_nodes: Vec<_> = join_all(pings).await.into_iter().flatten().collect();
@@ -257,6 +253,22 @@ impl Connections {
         let (node, ..) = select_all(ends).await;
         self.by_node.remove(&node);
     }
+}
+
+/// Awaits the answer to a request on a connection to `server`, within the time limit.
+async fn answer_of<T>(
+    client: &Client,
+    server: Option<&Host>,
+    request: impl Future<Output = Result<T, RedisError>>,
+) -> Result<T, DriverError> {
+    let response_timeout = client.config().limits.response();
+    let answer = async {
+        match timeout(response_timeout, request).await {
+            Ok(result) => result.map_err(|error| failure(&error)),
+            Err(_) => Err(response_timeout_error(response_timeout)),
+        }
+    };
+    client.unless_replaced(server, answer).await
 }
 
 async fn list_primaries(client: &Client) -> Result<PrimaryList, DriverError> {

@@ -22,7 +22,7 @@ use redis::{
     Msg, RedisError, Value,
     aio::{PubSubSink, PubSubStream},
 };
-use std::{collections::VecDeque, fmt, sync::Arc, time::Duration};
+use std::{collections::VecDeque, fmt, time::Duration};
 use tokio::time::timeout;
 
 /// The number of channels in one request. The server does nothing else while it handles it.
@@ -31,8 +31,8 @@ const MAX_CHANNELS_PER_REQUEST: usize = 1_000;
 /// A subscription to the changes of a [`RedisDriver`](crate::RedisDriver).
 pub struct RedisSubscription {
     client: Client,
-    /// The primary's address, if it was discovered through Sentinel.
-    server: Option<Arc<Host>>,
+    /// The server's address, if it came from the sentinels or the Cluster.
+    server: Option<Host>,
     sink: PubSubSink,
     stream: PubSubStream,
     /// Changes that were received, but not returned yet.
@@ -143,27 +143,7 @@ impl RedisSubscription {
         }
     }
 
-    /// Waits for the test message that `check` has published. A server may answer requests but forward no
-    /// messages, if it has left its Cluster or is no longer the primary.
-    async fn read_echo(&mut self) -> Result<(), DriverError> {
-        loop {
-            let message = self.stream.next().await.ok_or(StoreErrorKind::Unreachable)?;
-            let is_echo = self.on_message(&message);
-            if is_echo {
-                return Ok(());
-            }
-        }
-    }
-}
-
-impl fmt::Debug for RedisSubscription {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("RedisSubscription")
-    }
-}
-
-impl Subscription for RedisSubscription {
-    async fn update(&mut self, add: &[Topic], remove: &[Topic]) -> Result<(), DriverError> {
+    async fn update_channels(&mut self, add: &[Topic], remove: &[Topic]) -> Result<(), DriverError> {
         self.session_polls.update(sessions_of(add), &sessions_of(remove));
 
         let added_channels = self.channels(add);
@@ -191,6 +171,48 @@ impl Subscription for RedisSubscription {
         Ok(())
     }
 
+    /// Sends the test message, or else a ping, and waits for it.
+    async fn test_connection(&mut self) -> Result<(), DriverError> {
+        if let Some(echo) = &self.echo_channel {
+            // `PUBLISH` uses another connection. If it fails, this one is tested by the ping below.
+            let is_published = self.client.execute(redis::cmd("PUBLISH").arg(echo).arg("")).await.is_ok();
+            if is_published {
+                let response_timeout = self.response_timeout();
+                return match timeout(response_timeout, self.read_echo()).await {
+                    Ok(result) => result,
+                    Err(_) => Err(response_timeout_error(response_timeout)),
+                };
+            }
+        }
+        with_timeout(self.response_timeout(), async { self.sink.ping::<Value>().await.map(drop) }).await
+    }
+
+    /// Waits for the test message that has been published. A server may answer requests but forward no
+    /// messages, if it has left its Cluster or is no longer the primary.
+    async fn read_echo(&mut self) -> Result<(), DriverError> {
+        loop {
+            let message = self.stream.next().await.ok_or(StoreErrorKind::Unreachable)?;
+            let is_echo = self.on_message(&message);
+            if is_echo {
+                return Ok(());
+            }
+        }
+    }
+}
+
+impl fmt::Debug for RedisSubscription {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("RedisSubscription")
+    }
+}
+
+impl Subscription for RedisSubscription {
+    async fn update(&mut self, add: &[Topic], remove: &[Topic]) -> Result<(), DriverError> {
+        let client = self.client.clone();
+        let server = self.server.clone();
+        client.unless_replaced(server.as_ref(), self.update_channels(add, remove)).await
+    }
+
     async fn next(&mut self) -> Result<Event, DriverError> {
         loop {
             if let Some(event) = self.events.pop_front() {
@@ -213,7 +235,7 @@ impl Subscription for RedisSubscription {
     }
 
     async fn check(&mut self) -> Result<(), DriverError> {
-        if self.client.is_replaced(self.server.as_deref()).await {
+        if self.client.is_replaced(self.server.as_ref()).await {
             let cause = "the sentinels have replaced the primary";
             return Err(DriverError::refused(StoreErrorKind::Unreachable).because(cause));
         }
@@ -221,18 +243,9 @@ impl Subscription for RedisSubscription {
             self.events.push_back(Event::Missed);
         }
 
-        if let Some(echo) = &self.echo_channel {
-            // `PUBLISH` uses another connection. If it fails, this one is tested by the ping below.
-            let is_published = self.client.execute(redis::cmd("PUBLISH").arg(echo).arg("")).await.is_ok();
-            if is_published {
-                let response_timeout = self.response_timeout();
-                return match timeout(response_timeout, self.read_echo()).await {
-                    Ok(result) => result,
-                    Err(_) => Err(response_timeout_error(response_timeout)),
-                };
-            }
-        }
-        with_timeout(self.response_timeout(), async { self.sink.ping::<Value>().await.map(drop) }).await
+        let client = self.client.clone();
+        let server = self.server.clone();
+        client.unless_replaced(server.as_ref(), self.test_connection()).await
     }
 }
 

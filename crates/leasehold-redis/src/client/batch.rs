@@ -2,7 +2,6 @@
 
 use super::{Answer, Client};
 use crate::script::Request;
-use futures_util::FutureExt;
 use leasehold_core::{
     StoreErrorKind,
     driver::{
@@ -61,30 +60,11 @@ impl Client {
             (Err(error), _) => vec![BatchOutcome::Finished(Err(error.with_unknown(false))); requests.len()],
             // A single request needs neither a combined script nor a probe for shards.
             (Ok(()), [request]) => vec![BatchOutcome::Finished(self.execute_alone(request.clone()).await)],
-            (Ok(()), _) => match self.may_combine().await {
-                Ok(true) => self.execute_batch(&requests).await,
-                // The keys may be on different servers, so each caller sends its own request.
-                Ok(false) => vec![BatchOutcome::NotExecuted; requests.len()],
-                Err(error) => vec![BatchOutcome::Finished(Err(error)); requests.len()],
-            },
+            (Ok(()), _) if self.may_combine() => self.execute_batch(&requests).await,
+            // The keys may be on different servers, so each caller sends its own request.
+            (Ok(()), _) => vec![BatchOutcome::NotExecuted; requests.len()],
         };
         batch.send(send).await;
-    }
-
-    /// Returns whether the requests of a batch may share one script, which must reach all their keys.
-    ///
-    /// Renewals start the probe for shards, but are sent one by one until it has ended. Each write of a shared
-    /// lease needs the answer to the previous one, so waiting for probes on a slow server would cost the lease.
-    ///
-    /// On a doubted connection (one suspected to be dead), renewals skip the probe, and the last known
-    /// topology counts.
-    async fn may_combine(&self) -> Result<bool, DriverError> {
-        let probe = self.probe_shards(None);
-        if is_renewal() {
-            return Ok(matches!(probe.now_or_never(), Some(Ok(()))) && self.is_one_server());
-        }
-        probe.await?;
-        Ok(self.is_one_server())
     }
 
     /// Sends the requests as one script call, and returns their outcomes in the order of `requests`.

@@ -2,35 +2,57 @@
 
 use super::cluster::{self, Cluster};
 use crate::{config::Wait, script::Request};
-use leasehold_core::driver::{address::Host, link::Limits};
+use leasehold_core::{
+    Moment,
+    driver::{DriverError, address::Host, link::Limits},
+};
 use redis::{
     Cmd, ErrorKind, FromRedisValue, Pipeline, RedisError, ServerErrorKind, Value, aio::MultiplexedConnection,
 };
 use std::sync::Arc;
+use tokio::sync::Mutex;
 
 /// A connection. Clones share it; it closes with the last of them.
 #[derive(Clone)]
 pub(crate) enum Connection {
-    /// A connection to one server, and its address if that came from the sentinels.
-    Server(MultiplexedConnection, Option<Arc<Host>>),
+    /// A connection to one server, which may be a primary that the sentinels have named.
+    Server(MultiplexedConnection, Option<NamedPrimary>),
     Cluster(Cluster),
+}
+
+/// The server of a connection, if the sentinels have named it.
+#[derive(Clone)]
+pub(crate) struct NamedPrimary {
+    host: Arc<Host>,
+    /// What the replicas last said about this connection's writes. It is locked while they are asked.
+    pub(super) confirmation: Arc<Mutex<Option<Confirmation>>>,
+}
+
+/// Whether all replicas have the writes that a connection had answered before `asked_at`.
+pub(super) struct Confirmation {
+    pub(super) asked_at: Moment,
+    pub(super) result: Result<(), DriverError>,
 }
 
 impl Connection {
     /// Records the server as the primary that the sentinels have named.
     pub(super) fn with_sentinel_host(mut self, host: Host) -> Self {
-        if let Self::Server(_, sentinel_host) = &mut self {
-            *sentinel_host = Some(host.into());
+        if let Self::Server(_, primary) = &mut self {
+            *primary = Some(NamedPrimary { host: host.into(), confirmation: Arc::default() });
         }
         self
     }
 
-    /// Returns the server's address, if it came from the sentinels.
-    pub(super) fn sentinel_host(&self) -> Option<Arc<Host>> {
+    pub(super) const fn named_primary(&self) -> Option<&NamedPrimary> {
         match self {
-            Self::Server(_, sentinel_host) => sentinel_host.clone(),
+            Self::Server(_, primary) => primary.as_ref(),
             Self::Cluster(_) => None,
         }
+    }
+
+    /// Returns the server's address, if it came from the sentinels.
+    pub(super) fn sentinel_host(&self) -> Option<&Host> {
+        Some(&*self.named_primary()?.host)
     }
 
     /// Updates the timeout of this handle. `limits` changes over time, because it is derived from the ttls of

@@ -1,16 +1,15 @@
 //! Requests that wait until replicas have their write. Each needs a connection of its own, because `WAIT`
 //! blocks all later requests on its connection.
+//!
+//! If the server accepts no further connection, the requests take turns on those that are open. If the pool has
+//! none, a short wait uses the shared connection.
 
 use super::{Client, Connection, RetryHistory};
-use crate::{
-    config::Wait,
-    error::{failure, is_connection_lost},
-    script::Request,
-};
+use crate::{config::Wait, error::is_connection_lost, script::Request};
 use leasehold_core::{StoreErrorKind, driver::DriverError, sync::lock};
-use redis::Value;
+use redis::{RedisError, Value};
 use std::sync::Mutex;
-use tokio::sync::{Semaphore, oneshot};
+use tokio::sync::{self, Semaphore, oneshot, watch};
 
 /// The largest number of connections in the pool. Further requests wait for a free one.
 const MAX_CONNECTIONS: usize = 16;
@@ -20,11 +19,74 @@ pub(super) struct WaitPool {
     permits: Semaphore,
     // A std mutex, because it is never held across an await.
     pub(super) idle: Mutex<Vec<Connection>>,
+    /// How many connections of the pool are in use.
+    lent_count: watch::Sender<usize>,
+    /// Held by the one request that may block the shared connection.
+    shared_turn: sync::Mutex<()>,
 }
 
 impl Default for WaitPool {
     fn default() -> Self {
-        Self { permits: Semaphore::new(MAX_CONNECTIONS), idle: Mutex::default() }
+        Self {
+            permits: Semaphore::new(MAX_CONNECTIONS),
+            idle: Mutex::default(),
+            lent_count: watch::Sender::new(0),
+            shared_turn: sync::Mutex::default(),
+        }
+    }
+}
+
+impl WaitPool {
+    fn lend(&self, connection: Connection) -> Loan<'_> {
+        self.lent_count.send_modify(|count| *count += 1);
+        Loan { connection, lender: Lender::Pool(self) }
+    }
+
+    fn lend_idle(&self) -> Option<Loan<'_>> {
+        let mut idle = lock(&self.idle);
+        // The lock is kept, so that the connection is always either idle or counted.
+        idle.pop().map(|connection| self.lend(connection))
+    }
+
+    /// Waits for one of the open connections. Returns `None` if none is left.
+    async fn lend_when_free(&self) -> Option<Loan<'_>> {
+        let mut lent_count_rx = self.lent_count.subscribe();
+        loop {
+            let was_any_lent = *lent_count_rx.borrow_and_update() > 0;
+            let loan = self.lend_idle();
+            if loan.is_some() || (!was_any_lent && !lent_count_rx.has_changed().ok()?) {
+                return loan;
+            }
+            lent_count_rx.changed().await.ok()?;
+        }
+    }
+}
+
+/// A connection that one request may block. Unless it is [given back](Self::give_back), it leaves the pool,
+/// because its `WAIT` may still be running.
+struct Loan<'a> {
+    connection: Connection,
+    lender: Lender<'a>,
+}
+
+enum Lender<'a> {
+    Pool(&'a WaitPool),
+    Shared { _turn: sync::MutexGuard<'a, ()> },
+}
+
+impl Loan<'_> {
+    fn give_back(self) {
+        if let Lender::Pool(pool) = self.lender {
+            lock(&pool.idle).push(self.connection.clone());
+        }
+    }
+}
+
+impl Drop for Loan<'_> {
+    fn drop(&mut self) {
+        if let Lender::Pool(pool) = self.lender {
+            pool.lent_count.send_modify(|count| *count -= 1);
+        }
     }
 }
 
@@ -34,7 +96,7 @@ pub(crate) struct ReplicatedAnswer {
     /// Whether an earlier try of the request may have been carried out too.
     pub(crate) is_repeated: bool,
     /// How many replicas have the write, or why this is unknown.
-    pub(crate) replicas: Result<u32, DriverError>,
+    pub(crate) replicas: Result<u32, RedisError>,
 }
 
 impl Client {
@@ -52,21 +114,22 @@ impl Client {
 
         let mut history = RetryHistory::default();
         loop {
-            let result = self.take_or_connect(wait).await;
-            let mut connection = result.map_err(|error| error.with_unknown(history.may_have_run))?;
-            let answer = connection.execute_then_wait(request, wait).await;
-            let sentinel_host = connection.sentinel_host();
+            let result = Box::pin(self.borrow_connection(wait)).await;
+            let mut loan = result.map_err(|error| error.with_unknown(history.may_have_run))?;
+            let connection = loan.connection.clone();
+            let pending = loan.connection.execute_then_wait(request, wait);
+            let answer = self.unless_sentinels_replace(connection.sentinel_host(), pending).await;
             if answer.as_ref().is_err_and(is_connection_lost) {
                 // If one connection has ended, the idle ones have probably ended too.
                 lock(&self.inner.replicas.idle).clear();
+                drop(loan);
             } else {
-                lock(&self.inner.replicas.idle).push(connection);
+                loan.give_back();
             }
 
             if let Some((value, replicas)) =
-                self.resolve_answer(request, sentinel_host, answer, &mut history).await?
+                self.resolve_answer(request, &connection, answer, &mut history).await?
             {
-                let replicas = replicas.map_err(|error| failure(&error));
                 return Ok(ReplicatedAnswer { value, is_repeated: history.may_have_run, replicas });
             }
         }
@@ -76,39 +139,53 @@ impl Client {
     async fn open_wait_connection(&self, wait: Wait) -> Result<Connection, DriverError> {
         let response_timeout = self.config().limits.response() + wait.timeout;
         let connection = if self.has_sentinels() {
-            self.connect_via_sentinels(response_timeout).await?
+            self.dial_via_sentinels(|| self.find_primary(response_timeout)).await?
         } else {
             self.inner.servers.connect(response_timeout).await?
         };
         self.verify_connection(connection).await
     }
 
-    /// Takes an idle connection from the pool, or opens a new one. If that fails, also drops the shared
-    /// connection, except in a Cluster.
-    async fn take_or_connect(&self, wait: Wait) -> Result<Connection, DriverError> {
-        if let Some(connection) = lock(&self.inner.replicas.idle).pop() {
-            return Ok(connection);
+    /// Takes an idle connection from the pool, or opens a new one. If that fails, waits for an open one.
+    async fn borrow_connection(&self, wait: Wait) -> Result<Loan<'_>, DriverError> {
+        let pool = &self.inner.replicas;
+        if let Some(loan) = pool.lend_idle() {
+            return Ok(loan);
         }
         // If the shared connection cannot be opened, another one cannot either.
-        let (_, generation) = self.connection().await?;
+        self.connection().await?;
+        let error = match self.add_connection(wait).await {
+            Ok(connection) => return Ok(pool.lend(connection)),
+            Err(error) => error,
+        };
 
+        // The server may be gone. Then this ends the shared connection too, and later requests go through its
+        // reconnection and backoff.
+        // In a Cluster, a ping would go to all nodes, of which one may be down.
+        if !self.is_cluster() && self.execute(&mut redis::cmd("PING")).await.is_err() {
+            return Err(error);
+        }
+        if let Some(loan) = pool.lend_when_free().await {
+            return Ok(loan);
+        }
+
+        // A longer wait would hold up the renewals on the shared connection.
+        let limits = &self.config().limits;
+        if wait.timeout > limits.renewal_patience().min(limits.response() / 2) {
+            return Err(error);
+        }
+        let turn = pool.shared_turn.lock().await;
+        let (mut connection, _) = self.connection().await?;
+        connection.apply_limits(limits);
+        Ok(Loan { connection, lender: Lender::Shared { _turn: turn } })
+    }
+
+    /// Opens a further connection. If the caller stops waiting, the connection is kept for the next one.
+    async fn add_connection(&self, wait: Wait) -> Result<Connection, DriverError> {
         let (result_tx, result_rx) = oneshot::channel();
         let client = self.clone();
         self.spawn(async move {
-            let result = client.open_wait_connection(wait).await;
-
-            // The server may be gone, so drop the shared connection too, unless it has been replaced
-            // meanwhile. Later requests then go through its reconnection and backoff.
-            if result.is_err() && !client.is_cluster() {
-                let mut state = client.lock();
-                if state.generation == generation {
-                    state.connection = None;
-                }
-            }
-
-            // If the caller has stopped waiting, keep the connection for the next one.
-            let send_result = result_tx.send(result);
-            if let Err(Ok(connection)) = send_result {
+            if let Err(Ok(connection)) = result_tx.send(client.open_wait_connection(wait).await) {
                 lock(&client.inner.replicas.idle).push(connection);
             }
         });

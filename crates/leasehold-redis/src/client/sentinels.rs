@@ -4,26 +4,37 @@
 //! lost. The old primary is unaware of the failover, and a pub/sub notification would arrive after the first
 //! of these writes. So an answer counts only if the sentinels, asked *after* it, still report its server as
 //! the primary and are not promoting a replica. Every sentinel is queried, because only the one that leads a
-//! failover knows of it before the promotion. As an exception, an answer also counts if no sentinel can be
-//! used, so that their outage does not end every lease.
+//! failover knows of it before the promotion.
+//!
+//! The sentinels that answer may be cut off together with the primary, while the others replace it. So a write
+//! also needs evidence: the word of most sentinels, or else a [`confirmation`] of the replicas. Either is
+//! enough, so that the loss of only the sentinels, or of only the replicas, ends no lease.
 //!
 //! A *round* is one query to every sentinel that has not just failed. Concurrent callers share a round, so
 //! this process has at most one query in flight for each sentinel.
 
+mod confirmation;
 mod view;
 
 use super::{Client, Connection};
 use crate::{
     config::Target,
     error::{setup_error, timeout_error},
+    script::Request,
 };
+use confirmation::count_replicas;
 use leasehold_core::{
     BootClock, Clock, Finding, Moment, Severity, StoreErrorKind,
-    driver::{DriverError, address::Host, link::first_ok, or_doubt},
+    driver::{
+        DriverError,
+        address::Host,
+        link::{either_ok, first_ok},
+        or_doubt,
+    },
     sync::lock,
 };
-use redis::{FromRedisValue, RedisError, Value};
-use std::{sync::Arc, time::Duration};
+use redis::RedisError;
+use std::{pin::pin, sync::atomic::Ordering::Relaxed, time::Duration};
 use tokio::{
     sync::watch,
     task::AbortHandle,
@@ -48,6 +59,8 @@ pub(super) struct Sentinels {
     /// The latest round that a caller waits for.
     round: u64,
     members: Vec<Sentinel>,
+    /// Whether the primary has replicas, according to the last sentinels that have answered.
+    knows_replicas: bool,
 }
 
 /// One sentinel: its latest answer, and the means of querying it.
@@ -118,7 +131,8 @@ impl Sentinels {
             connection: None,
             task: None,
         };
-        watch::Sender::new(Self { name, round: 0, members: hosts.into_iter().map(new_sentinel).collect() })
+        let members = hosts.into_iter().map(new_sentinel).collect();
+        watch::Sender::new(Self { name, round: 0, members, knows_replicas: true })
     }
 
     fn views(&self) -> Vec<&View> {
@@ -134,6 +148,20 @@ impl Sentinels {
         self.members.iter().any(|member| member.round >= round && member.failure.is_none())
     }
 
+    fn have_all_finished(&self, round: u64) -> bool {
+        self.members.iter().all(|member| member.round >= round)
+    }
+
+    /// Whether most sentinels have answered `round`, and do not suspect the primary. A failover needs the votes
+    /// of most sentinels, so one of these would have taken part in it.
+    fn has_majority(&self, round: u64) -> bool {
+        let views = self.views();
+        let answers = self.members.iter().filter(|member| member.round >= round);
+        let votes =
+            answers.filter_map(|member| member.view.as_ref()).filter(|view| !view.suspects_primary(&views));
+        votes.count() > self.members.len() / 2
+    }
+
     /// Returns why no primary is known. In order of preference: a login was denied, the sentinels that
     /// answered know no primary, or a query failed. Returns `None` if all queries are still pending.
     fn discovery_error(&self, round: u64) -> Option<DriverError> {
@@ -146,17 +174,26 @@ impl Sentinels {
 }
 
 impl Client {
-    /// Connects to the primary that the sentinels name. The `redis` crate's sentinel client is not used,
-    /// because it allows only 500 ms for an answer.
-    pub(super) async fn connect_via_sentinels(
+    /// Calls `attempt`, which should begin with [`find_primary`](Self::find_primary), and again while it is
+    /// silent. So a primary that has lost power is not waited for after the sentinels have replaced it.
+    pub(super) async fn dial_via_sentinels<T, F: Future<Output = Result<T, DriverError>>>(
         &self,
-        response_timeout: Duration,
-    ) -> Result<Connection, DriverError> {
+        attempt: impl FnMut() -> F,
+    ) -> Result<T, DriverError> {
+        let config = self.config();
+        // Each step of an attempt has its own limit, and the failure of the first attempt ends the dial.
+        let limit = self.discovery_timeout() * 2 + config.limits.operation();
+        let result = config.limits.dial(&config.address(), limit, attempt).await;
+        result.unwrap_or_else(|| Err(timeout_error(limit, config.tls.is_some())))
+    }
+
+    /// Makes one attempt to connect to the primary that the sentinels name. The `redis` crate's sentinel
+    /// client is not used, because it allows only 500 ms for an answer.
+    pub(super) async fn find_primary(&self, response_timeout: Duration) -> Result<Connection, DriverError> {
         let round = self.begin_round();
-        let limit = self.config().limits.connect(1) * DISCOVERY_TIMEOUT_FACTOR;
+        let limit = self.discovery_timeout();
         self.wait_until(limit, |state| {
-            let have_all_finished = state.members.iter().all(|member| member.round >= round);
-            have_all_finished || (state.is_complete(round) && state.has_answer(round))
+            state.have_all_finished(round) || (state.is_complete(round) && state.has_answer(round))
         })
         .await;
 
@@ -172,75 +209,116 @@ impl Client {
         })
     }
 
+    fn discovery_timeout(&self) -> Duration {
+        self.config().limits.connect(1) * DISCOVERY_TIMEOUT_FACTOR
+    }
+
     async fn connect_if_primary(
         &self,
         host: Host,
         response_timeout: Duration,
     ) -> Result<Connection, DriverError> {
         let servers = &self.inner.servers;
-        let mut connection = servers.connect_to(&servers.client_for(&host)?, response_timeout).await?;
-        match is_primary(&mut connection).await {
-            Ok(true) => Ok(connection.with_sentinel_host(host)),
-            Ok(false) => Err(no_primary_error()),
+        let mut connection = servers.connect_once(&servers.client_for(&host)?, response_timeout).await?;
+        match count_replicas(&mut connection).await {
+            Ok(Some(_)) => Ok(connection.with_sentinel_host(host)),
+            Ok(None) => Err(no_primary_error()),
             Err(error) => Err(setup_error(&error)),
         }
     }
 
     /// Whether an answer came from a primary that has been replaced, so that the request must be sent again.
-    /// If so, drops the connections to that server. Waits while a replica is being promoted; if that takes
-    /// too long, a successful request fails with an unknown outcome.
+    /// If so, drops the connections to that server. Waits while a replica is being promoted. If that takes
+    /// too long, or if a write gets no evidence, a successful request fails with an unknown outcome.
     ///
     /// A refusal is checked too: an old primary that has lost its replicas may refuse what the new one
-    /// accepts. `server` is `None` if the answer needs no check, and `error` is the request's error, if any.
+    /// accepts. `error` is the request's error, if any.
     pub(super) async fn is_outdated(
         &self,
-        server: Option<Arc<Host>>,
+        connection: &Connection,
+        request: &Request,
         error: Option<&RedisError>,
     ) -> Result<bool, DriverError> {
         // Only a server that the sentinels have named can be replaced by them.
-        let Some(server) = server else { return Ok(false) };
+        let Some(server) = connection.sentinel_host() else { return Ok(false) };
         let has_answered = error.is_none_or(|error| error.code().is_some());
-        if !has_answered {
+        if !has_answered || !request.is_script() {
             return Ok(false);
         }
 
+        let needs_evidence = request.may_write && error.is_none();
         let decision = async {
             loop {
-                match self.role_of(&server).await {
+                let round = self.run_round().await;
+                let mut role = self.role_of(server);
+                let mut evidence = Ok(());
+                if needs_evidence && role == Role::Primary {
+                    evidence = self.gather_evidence(connection, round).await;
+                    // Late sentinels may have answered meanwhile.
+                    role = self.role_of(server);
+                }
+                match role {
+                    Role::Primary => return evidence.map(|()| false),
+                    Role::Replaced => return Ok(true),
                     Role::Undecided => sleep(PROMOTION_POLL_INTERVAL).await,
-                    role => return role == Role::Replaced,
                 }
             }
         };
-        match timeout(self.config().limits.request(), Box::pin(decision)).await {
-            Ok(is_replaced) => Ok(is_replaced),
+        let limits = &self.config().limits;
+        match timeout(limits.for_caller(limits.request()), Box::pin(decision)).await {
+            Ok(result) => result,
             // The failover is still undecided. A refusal can be reported as it is, but a success may be lost.
             Err(_) if error.is_some() => Ok(false),
             Err(_) => Err(failover_error()),
         }
     }
 
-    /// Whether the sentinels have chosen a primary other than `server`. If so, drops the connections to it.
-    pub(crate) async fn is_replaced(&self, server: Option<&Host>) -> bool {
-        let Some(server) = server else { return false };
-        self.role_of(server).await == Role::Replaced
+    /// Waits for evidence that the server of `connection` was still the primary when `round` began.
+    async fn gather_evidence(&self, connection: &Connection, round: u64) -> Result<(), DriverError> {
+        let has_majority = || {
+            let has_majority = self.inner.sentinels.borrow().has_majority(round);
+            if has_majority {
+                self.inner.most_replicas.store(0, Relaxed);
+            }
+            has_majority
+        };
+        if has_majority() {
+            return Ok(());
+        }
+        // The missing sentinels may only be slow.
+        let late_majority = async {
+            let is_decided = |state: &Sentinels| state.has_majority(round) || state.have_all_finished(round);
+            self.wait_until(self.config().limits.response(), is_decided).await;
+            if has_majority() { Ok(()) } else { Err(()) }
+        };
+        either_ok(self.confirm_by_replicas(connection), late_majority).await
     }
 
-    /// Asks the sentinels about a server, and drops the connections to it if it has been replaced.
-    async fn role_of(&self, server: &Host) -> Role {
+    /// Whether the sentinels have chosen a primary other than `server`. If so, drops the connections to it.
+    /// Without sentinels, the answer is `false`.
+    pub(crate) async fn is_replaced(&self, server: Option<&Host>) -> bool {
+        let Some(server) = server else { return false };
+        if !self.has_sentinels() {
+            return false;
+        }
         self.run_round().await;
+        self.role_of(server) == Role::Replaced
+    }
+
+    /// Returns what the sentinels last said about a server, and drops the connections to it if it has been
+    /// replaced.
+    fn role_of(&self, server: &Host) -> Role {
         let role = view::role_of(&self.inner.sentinels.borrow().views(), server);
         if role == Role::Replaced {
-            let is_to_server =
-                |connection: &Connection| connection.sentinel_host().as_deref() == Some(server);
+            let is_to_server = |connection: &Connection| connection.sentinel_host() == Some(server);
             self.lock().connection.take_if(|connection| is_to_server(connection));
             lock(&self.inner.replicas.idle).retain(|connection| !is_to_server(connection));
         }
         role
     }
 
-    /// Runs a round, and waits for the answers of all sentinels that are not late.
-    async fn run_round(&self) {
+    /// Runs a round, and waits for the answers of all sentinels that are not late. Returns its number.
+    async fn run_round(&self) -> u64 {
         let round = self.begin_round();
         // If all sentinels are late at once, this process may have been paused, with their answers about to
         // arrive. So wait for a first answer for up to twice the usual time.
@@ -249,6 +327,7 @@ impl Client {
                 && (state.has_answer(round) || state.members.iter().all(|member| member.failure.is_some()))
         })
         .await;
+        round
     }
 
     /// Reports unusable and unlisted sentinels, whose failovers this process would notice late.
@@ -340,6 +419,10 @@ impl Client {
                 if is_done {
                     member.task = None;
                 }
+                let views = state.views();
+                if !views.is_empty() {
+                    state.knows_replicas = views.iter().any(|view| view.knows_replicas);
+                }
             });
         }
     }
@@ -352,32 +435,25 @@ impl Client {
         name: &str,
         existing_connection: Option<Connection>,
     ) -> Result<(Option<View>, Connection), DriverError> {
-        let servers = &self.inner.servers;
         let config = self.config();
-        if let Some(mut connection) = existing_connection {
-            connection.apply_limits(&config.limits);
-            // On failure, reconnect below: the sentinel may have closed an idle connection, or may need a new
-            // password.
-            if let Ok(view) = View::fetch(&mut connection, name).await {
-                return Ok((view, connection));
-            }
-        }
-        let mut connection = servers.connect_to(&servers.sentinel(index)?, config.limits.response()).await?;
-        let view = View::fetch(&mut connection, name).await;
-        Ok((view.map_err(|error| setup_error(&error))?, connection))
-    }
-}
+        let fetch_afresh = async {
+            let servers = &self.inner.servers;
+            let mut connection =
+                servers.connect_to(&servers.sentinel(index)?, config.limits.response()).await?;
+            let view = View::fetch(&mut connection, name).await;
+            Ok((view.map_err(|error| setup_error(&error))?, connection))
+        };
+        let Some(mut connection) = existing_connection else { return fetch_afresh.await };
 
-async fn is_primary(server: &mut Connection) -> Result<bool, RedisError> {
-    match server.execute(&(&mut redis::cmd("ROLE")).into()).await {
-        // The user may lack permission for `ROLE`, so fall back to `INFO`.
-        Err(error) if error.code().is_some() => {
-            let info = server.execute(&redis::cmd("INFO").arg("REPLICATION").into()).await?;
-            Ok(String::from_redis_value(info)?.contains("role:master"))
-        }
-        role => {
-            let role = Vec::<Value>::from_redis_value(role?)?;
-            Ok(matches!(role.first(), Some(Value::BulkString(role)) if role == b"master"))
+        connection.apply_limits(&config.limits);
+        let mut fetch_on_existing =
+            pin!(async move { View::fetch(&mut connection, name).await.map(|view| (view, connection)) });
+        match timeout(self.sentinel_timeout(), &mut fetch_on_existing).await {
+            Ok(Ok(answer)) => Ok(answer),
+            // The sentinel may have closed an idle connection, or may need a new password.
+            Ok(Err(_)) => fetch_afresh.await,
+            // The sentinel may be slow, or the connection may be dead.
+            Err(_) => either_ok(fetch_afresh, fetch_on_existing).await,
         }
     }
 }

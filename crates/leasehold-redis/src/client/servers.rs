@@ -5,6 +5,7 @@ use crate::{
     config::{Config, Target},
     error::{connect_error, setup_error, timeout_error},
 };
+use futures_util::future::join_all;
 use leasehold_core::{
     StoreErrorKind,
     driver::{DriverError, address::Host, link::lookup},
@@ -17,8 +18,8 @@ use redis::{
     cluster::{ClusterClient, ClusterConfig},
     io::{AsyncDNSResolver, tcp::TcpSettings},
 };
-use std::{net::SocketAddr, sync::Arc, time::Duration};
-use tokio::time::timeout;
+use std::{io, net::SocketAddr, sync::Arc, time::Duration};
+use tokio::{net::TcpStream, time::timeout};
 
 /// The number of slots of a Cluster.
 const SLOT_COUNT: u32 = 16_384;
@@ -26,6 +27,8 @@ const SLOT_COUNT: u32 = 16_384;
 const FIRST_TRY_TIMEOUT: Duration = Duration::from_secs(1);
 /// The time limit of that attempt as a whole, which includes reading the slot map.
 const FIRST_TRY_TOTAL_TIMEOUT: Duration = Duration::from_secs(3);
+/// How long a node of the address may take to accept a connection before a later attempt leaves it out.
+const SEED_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Connects to the servers of an address.
 pub(super) struct Servers {
@@ -109,38 +112,75 @@ impl Servers {
         // The overall limit must exceed `node_limit`, so that there is time left to read the slot map after a
         // silent node has timed out. It allows 3 round trips where a node has 2, or 5 and 3 with TLS.
         let cluster_round_trips = 2 * self.handshake_round_trips() - 1;
-        let connection = self
-            .with_connect_timeout(cluster_round_trips, || {
-                client.get_async_connection_with_config(options.clone())
-            })
-            .await?;
+        // The `redis` crate waits for each node that it is given, and then for each node of the slot map. A
+        // failover removes a silent node only from the map, so later attempts leave it out of the former.
+        let mut attempts = 0;
+        let attempt = || {
+            attempts += 1;
+            let is_first_attempt = attempts == 1;
+            let options = options.clone();
+            async move {
+                let reachable = if is_first_attempt { None } else { self.client_for_reachable_seeds().await };
+                reachable.as_ref().unwrap_or(client).get_async_connection_with_config(options).await
+            }
+        };
+        let connection = self.with_connect_timeout(cluster_round_trips, attempt).await?;
         Ok(Connection::Cluster(Cluster {
             connection,
             limit: response_timeout.max(self.config.limits.request()),
         }))
     }
 
-    /// Connects to one server.
+    /// Returns a client for those nodes of the address that accept a connection soon, or `None` if none does.
+    async fn client_for_reachable_seeds(&self) -> Option<ClusterClient> {
+        let Target::Cluster(seeds) = &self.config.target else { return None };
+        let checks = seeds.iter().map(async |seed| {
+            let connecting = async { TcpStream::connect(&lookup(&seed.name, seed.port).await?[..]).await };
+            let stream: io::Result<TcpStream> = timeout(SEED_TIMEOUT, connecting).await.ok()?;
+            stream.ok().map(|_| seed.clone())
+        });
+        let reachable: Vec<Host> = join_all(checks).await.into_iter().flatten().collect();
+        // A client without nodes cannot be built.
+        build_cluster_client(&reachable, &self.config).ok()
+    }
+
+    /// Connects to one server, with further attempts while it is silent.
     pub(super) async fn connect_to(
         &self,
         server: &Client,
         response_timeout: Duration,
     ) -> Result<Connection, DriverError> {
+        self.with_connect_timeout(self.handshake_round_trips(), || self.handshake(server, response_timeout))
+            .await
+    }
+
+    /// Makes one attempt to connect to a server, for a caller that makes the further ones.
+    pub(super) async fn connect_once(
+        &self,
+        server: &Client,
+        response_timeout: Duration,
+    ) -> Result<Connection, DriverError> {
+        self.attempt_once(self.handshake(server, response_timeout)).await
+    }
+
+    /// Opens a connection. The caller must limit the time, because the timeout of the `redis` crate does not
+    /// cover a TLS handshake in which the server stays silent.
+    async fn handshake(&self, server: &Client, response_timeout: Duration) -> Result<Connection, RedisError> {
         let options = AsyncConnectionConfig::new()
             .set_dns_resolver(Resolver)
             .set_connection_timeout(self.config.limits.connect_timeout)
             .set_response_timeout(Some(response_timeout));
-        // An outer timeout is needed, because that of the `redis` crate does not cover a TLS handshake in
-        // which the server stays silent.
-        let connecting = || server.get_multiplexed_async_connection_with_config(&options);
-        self.with_connect_timeout(self.handshake_round_trips(), connecting)
-            .await
-            .map(|connection| Connection::Server(connection, None))
+        Ok(Connection::Server(server.get_multiplexed_async_connection_with_config(&options).await?, None))
     }
 
-    /// Opens a pub/sub connection to `server`.
+    /// Opens a pub/sub connection to `server`, with further attempts while it is silent.
     pub(super) async fn listen(&self, server: &Client) -> Result<PubSub, DriverError> {
         self.with_connect_timeout(self.handshake_round_trips(), || pubsub::open(server, &self.config)).await
+    }
+
+    /// Makes one attempt to open a pub/sub connection, for a caller that makes the further ones.
+    pub(super) async fn listen_once(&self, server: &Client) -> Result<PubSub, DriverError> {
+        self.attempt_once(pubsub::open(server, &self.config)).await
     }
 
     /// Returns the client for an address that names a single server.
@@ -209,15 +249,35 @@ impl Servers {
         round_trips: u32,
         attempt: impl FnMut() -> F,
     ) -> Result<T, DriverError> {
-        let limits = &self.config.limits;
+        let limit = self.connect_limit(round_trips);
+        self.finish_connecting(self.config.limits.dial(&self.config.address(), limit, attempt).await, limit)
+    }
+
+    /// Awaits one handshake, within the same limit.
+    async fn attempt_once<T>(
+        &self,
+        attempt: impl Future<Output = Result<T, RedisError>>,
+    ) -> Result<T, DriverError> {
+        let limit = self.connect_limit(self.handshake_round_trips());
+        self.finish_connecting(timeout(limit, Box::pin(attempt)).await.ok(), limit)
+    }
+
+    fn connect_limit(&self, round_trips: u32) -> Duration {
         // `connect(round_trips)` would not multiply a configured timeout, so the overall limit would expire
         // together with the timeout of a single node.
-        let time_per_round_trip = limits.connect(1);
-        let overall_limit = time_per_round_trip * round_trips;
+        self.config.limits.connect(1) * round_trips
+    }
+
+    /// Converts the outcome of connecting, which is `None` if `limit` has passed.
+    fn finish_connecting<T>(
+        &self,
+        outcome: Option<Result<T, RedisError>>,
+        limit: Duration,
+    ) -> Result<T, DriverError> {
         let uses_tls = self.config.tls.is_some();
-        match limits.dial(&self.config.address(), overall_limit, attempt).await {
+        match outcome {
             Some(result) => result.map_err(|error| connect_error(&error, uses_tls)),
-            None => Err(timeout_error(overall_limit, uses_tls)),
+            None => Err(timeout_error(limit, uses_tls)),
         }
     }
 }

@@ -6,7 +6,7 @@
 //!
 //! A *probe* finds that out by reading one key through many scripts. It takes more commands than a
 //! short-lived process otherwise sends, and some services bill by the command. So a connection is probed only
-//! when a request first depends on the result.
+//! when a request first depends on the result, and after a timeout, only if a request cannot do without it.
 
 use super::{Client, Connection, ConnectionFailure, is_dropped_in_flight};
 use crate::{
@@ -15,7 +15,7 @@ use crate::{
 };
 use futures_util::future::{FutureExt, Shared};
 use leasehold_core::{
-    AttemptId, StoreErrorKind,
+    AttemptId, StoreErrorKind, backoff,
     driver::{DriverError, link::is_renewal, or_doubt},
 };
 use redis::{Pipeline, RedisError, Value, aio::MultiplexedConnection};
@@ -39,6 +39,8 @@ pub(super) struct Probe {
     /// The generation of the probed connection.
     generation: u64,
     result: ProbeResult,
+    /// Whether the probe has ended without an error.
+    has_ended: bool,
 }
 
 /// What a probe has found behind the address.
@@ -79,9 +81,62 @@ impl Client {
         self.has_slots() || self.inner.shards.has_several_servers.load(Relaxed)
     }
 
-    /// Whether a script is known to reach all keys.
+    /// Whether a script is known to reach all keys. A renewal may rely on the probe of an earlier connection.
     pub(crate) fn is_one_server(&self) -> bool {
-        !self.has_slots() && (self.has_sentinels() || self.inner.shards.has_one_server.load(Relaxed))
+        if self.has_slots() {
+            return false;
+        }
+        self.has_sentinels()
+            || (self.inner.shards.has_one_server.load(Relaxed) && (is_renewal() || self.is_probed()))
+    }
+
+    /// Whether the probe of the current connection has ended.
+    fn is_probed(&self) -> bool {
+        let state = self.lock();
+        state.probe.as_ref().is_some_and(|probe| probe.generation == state.generation && probe.has_ended)
+    }
+
+    /// Whether a timeout is so recent that the server, or the way to it, is probably still overloaded. Each
+    /// timeout replaces the connection, so a probe of each new one would add more load than the requests make.
+    fn is_probing_paused(&self) -> bool {
+        let timed_out_at = self.lock().timed_out_at;
+        timed_out_at.is_some_and(|at| backoff::now().duration_since(at) < self.config().limits.operation())
+    }
+
+    /// Returns whether the requests of a batch may share one script, which must reach all their keys.
+    ///
+    /// This starts the probe, but the requests go singly until it has ended, so that a slow probe delays none.
+    pub(super) fn may_combine(&self) -> bool {
+        if self.has_slots() || self.has_sentinels() || self.is_probed() {
+            return self.is_one_server();
+        }
+        let connection = self.lock().usable_connection();
+        if let Some((connection, generation)) = connection
+            && !self.is_probing_paused()
+        {
+            drop(self.get_or_start_probe(connection, generation));
+        }
+        false
+    }
+
+    /// Probes the current connection before `entry_count` entries share a request. After a timeout, they do
+    /// without a probe, unless sending them singly would take more scripts than the probe.
+    pub(crate) async fn probe_shards_for(
+        &self,
+        entry_count: usize,
+        doubt_after: Option<Duration>,
+    ) -> Result<(), DriverError> {
+        if !self.is_probing_paused() {
+            return self.probe_shards(doubt_after).await;
+        }
+        if is_renewal() {
+            return Ok(());
+        }
+        if entry_count > PROBE_KEY_COUNT {
+            return self.probe_shards(doubt_after).await;
+        }
+        // If the connection has to be replaced, that must happen before the caller asks whether it is probed.
+        self.connection().await.map(drop).map_err(|error| error.with_unknown(false))
     }
 
     /// Records that the server has hash slots, if `error` is a cross-slot refusal.
@@ -141,9 +196,15 @@ impl Client {
         state.spawn(async move {
             let result = client.run_probe(connection).await;
             match &result {
-                Ok(()) => {}
+                Ok(()) => {
+                    if let Some(probe) = &mut client.lock().probe
+                        && probe.generation == generation
+                    {
+                        probe.has_ended = true;
+                    }
+                }
                 Err(error) if error.is_timeout() => {
-                    client.doubt_connection(generation);
+                    client.on_timeout(generation);
                     // The connection may come back into use, and is then probed again.
                     client.lock().probe.take_if(|probe| probe.generation == generation);
                 }
@@ -152,7 +213,7 @@ impl Client {
             result_tx.send(result).ok();
         });
         let result = result_rx.shared();
-        state.probe = Some(Probe { generation, result: result.clone() });
+        state.probe = Some(Probe { generation, result: result.clone(), has_ended: false });
         result
     }
 

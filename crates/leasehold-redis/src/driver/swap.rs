@@ -9,6 +9,7 @@ use crate::{
     client::Answer,
     config::Wait,
     entry::{self, ID_LEN, NONE, StoredEntry},
+    error::{describe_error, failure},
     script::{EXTEND, FIELD, Request, SWAP},
 };
 use leasehold_core::{
@@ -17,7 +18,7 @@ use leasehold_core::{
         Attachment, Collection, Condition, DriverError, Key, Swap, Swapped, Version, Write, renewal_patience,
     },
 };
-use redis::Value;
+use redis::{RedisError, Value};
 use std::time::Duration;
 
 // The conditions that the scripts accept in place of a version.
@@ -322,7 +323,7 @@ fn resolve_conflict(
 }
 
 /// Returns an error unless enough replicas have confirmed a write.
-fn replication_error(replicas: Result<u32, DriverError>, wait: Wait) -> Option<StoreErrorKind> {
+fn replication_error(replicas: Result<u32, RedisError>, wait: Wait) -> Option<StoreErrorKind> {
     let Wait { replicas: required_count, timeout } = wait;
     match replicas {
         Ok(count) if count >= required_count => None,
@@ -332,7 +333,16 @@ fn replication_error(replicas: Result<u32, DriverError>, wait: Wait) -> Option<S
             Some(StoreErrorKind::NotWriting(problem.into()))
         }
         // The number of replicas is unknown, for example because the user may not use `WAIT`.
-        Err(error) => Some(error.kind().clone()),
+        Err(error) => Some(match failure(&error).kind() {
+            // Only a kind reaches the caller, and this one would say nothing of the cause.
+            StoreErrorKind::Other => {
+                let cause = describe_error(&error);
+                StoreErrorKind::NotWriting(
+                    format!("wait= in the address needs WAIT, which fails: {cause}").into(),
+                )
+            }
+            kind => kind.clone(),
+        }),
     }
 }
 

@@ -29,6 +29,8 @@ async fn in_three_scripts<T>(server: &RedisServer, crowd: impl Future<Output = T
 async fn a_crowd_shares_its_scripts(flavour: Flavour) {
     let server = Redis::new().flavour(flavour).start().await.unwrap();
     let (store, names) = (open(&server.url()).await, numbered("order", 50));
+    // A listing waits for the probe for shards, before which a crowd goes singly.
+    store.list("").await.unwrap();
     let held = in_three_scripts(&server, win_all(&store, &names)).await;
     let reads = join_all(held.iter().map(|held| store.inspect(&held.claim.name)));
     for (record, held) in in_three_scripts(&server, reads).await.into_iter().zip(&held) {
@@ -55,6 +57,7 @@ async fn a_bad_entry_fails_no_other(flavour: Flavour) {
     let rights = ["~leasehold:[^{]*", "~leasehold:{[^d]*", "~leasehold:{denied?[^7]*", "&*", "+@all"];
     server.cli(&[&["ACL", "SETUSER", "lh", "on", ">pw"], &rights[..]].concat());
     let store = open(&format!("redis://lh:pw@{}", server.addr())).await;
+    win_all(&store, &numbered("probing", 5)).await;
     for prefix in ["typed", "garbled", "denied"] {
         let mut answers = acquire_all(&store, &numbered(prefix, 50)).await;
         match refused(answers.remove(7)) {

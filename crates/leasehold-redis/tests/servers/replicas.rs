@@ -317,6 +317,15 @@ async fn callers_who_wait_for_replicas_do_not_storm_a_server_that_is_gone() {
     .await;
 }
 
+/// Several hosted services lack the command.
+#[tokio::test]
+async fn a_server_without_wait_is_quoted() {
+    let server = Redis::new().config("rename-command", "WAIT ''").start().await.unwrap();
+    let store = open(&format!("{}?wait=1", server.url())).await;
+    let said = refused(store.acquire(&request("job", "me")).await).to_string();
+    assert!(said.contains("wait=") && said.contains("unknown command"), "{said}");
+}
+
 /// A server has only so many connections.
 #[tokio::test]
 async fn many_who_wait_for_replicas_at_once_share_a_few_connections() {

@@ -1,7 +1,7 @@
 //! A primary that sentinels name, and replace.
 
-use crate::common::{eventually, keep, open, release, request, round, settle, try_open, win, within};
-use leasehold_core::{Acquire, LeaseStore, StoreErrorKind};
+use crate::common::{eventually, keep, open, release, renew, request, round, settle, try_open, win, within};
+use leasehold_core::{Acquire, LeaseStore, Renew, StoreErrorKind};
 use leasehold_redis::RedisStore;
 use leasehold_testkit::redis::{Redis, Sentinels};
 use tokio::net::TcpListener;
@@ -99,4 +99,31 @@ async fn sentinels_that_are_down_or_unlisted_cost_no_lease_and_the_doctor_names_
         round(&store, "job").await;
         assert_eq!(found(&store).await, vec!["sentinel-unusable"; down]);
     }
+}
+
+/// To the client, this looks like a zone that is cut off with one of two replicas. The other could have been promoted.
+#[tokio::test]
+async fn without_most_sentinels_a_renewal_counts_only_if_all_replicas_confirm_it() {
+    let mut sentinels = Sentinels::start_manual(false).await.unwrap();
+    let store = open(&sentinels.url()).await;
+    let claim = win(&store, "job").await.claim;
+    for sentinel in &mut sentinels.sentinels[1..] {
+        sentinel.kill().await;
+    }
+    keep(&store, &claim).await;
+
+    sentinels.servers[2].pause();
+    let answer = renew(&store, &claim).await;
+    assert!(matches!(&answer, Renew::Unknown(error) if error.to_string().contains("cut off")), "{answer:?}");
+    // The primary forgets the replica, as it does after a minute of silence.
+    sentinels.servers[2].kill().await;
+    eventually("one replica is left", async || {
+        sentinels.servers[0].cli(&["INFO", "replication"]).text().contains("connected_slaves:1")
+    })
+    .await;
+    assert!(matches!(renew(&store, &claim).await, Renew::Unknown(_)));
+    assert_eq!(store.inspect(&claim.name).await.unwrap().claim(), Some(&claim), "a read needs no evidence");
+
+    sentinels.sentinels[1].restart().await.unwrap();
+    keep(&store, &claim).await;
 }

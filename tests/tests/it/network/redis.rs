@@ -90,7 +90,8 @@ fn extended_real_deadline_the_loss_of_all_replicas_costs_no_lease() {
 
 /// Lets the primary `r1` lose power, while six leaders renew at moments that are spread over their interval.
 fn a_power_loss_costs_no_lease(lab: &Lab, url: String, is_on_r1: impl Fn(&str) -> bool) {
-    let site = Site::at(url, REPLICA);
+    // An attempt to connect to the silent host then outlasts the leases.
+    let site = Site::at(format!("{url}?timeout=20s"), REPLICA);
     lab.add_host("a");
     let mut leaders = Vec::new();
     for _ in 0..6 {

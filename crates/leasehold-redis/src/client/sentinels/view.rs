@@ -18,12 +18,14 @@ pub(super) struct View {
     is_promoting: bool,
     /// The number of sentinels that this one knows, including itself.
     pub(super) sentinel_count: usize,
+    /// Whether the sentinel knows of a replica that could be promoted, now or later.
+    pub(super) knows_replicas: bool,
 }
 
 /// What the sentinels say about a server.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Role {
-    /// The server is still the primary, or is assumed to be because no sentinel has a view.
+    /// No sentinel that answers knows of a failover. Others may.
     Primary,
     /// Another server has been promoted.
     Replaced,
@@ -50,6 +52,7 @@ impl View {
             is_down: field("flags").contains("_down"),
             is_promoting: false,
             sentinel_count: field("num-other-sentinels").parse::<usize>().unwrap_or(0).saturating_add(1),
+            knows_replicas: field("num-slaves") != "0",
         };
 
         match field("failover-state") {
@@ -70,6 +73,12 @@ impl View {
             _ => view.is_promoting = true,
         }
         Ok(Some(view))
+    }
+
+    /// Whether the sentinel is about to replace the primary of the highest epoch in `views`. One that has an
+    /// older epoch means an older primary.
+    pub(super) fn suspects_primary(&self, views: &[&Self]) -> bool {
+        self.is_down && views.iter().all(|view| view.epoch <= self.epoch)
     }
 }
 
@@ -92,8 +101,6 @@ pub(super) fn reachable_primaries(views: &[&View]) -> Vec<Host> {
 pub(super) fn role_of(views: &[&View], server: &Host) -> Role {
     let primaries = || newest_views(views).filter_map(|view| view.primary.as_ref());
     if views.is_empty() {
-        // No sentinel answers. Assume that no failover has happened, so that an outage of the sentinels does
-        // not end every lease.
         Role::Primary
     } else if views.iter().any(|view| view.is_promoting) || primaries().next().is_none() {
         Role::Undecided
@@ -113,7 +120,14 @@ mod tests {
     }
 
     fn view(epoch: u64, port: Option<u16>) -> View {
-        View { epoch, primary: port.map(host), is_down: false, is_promoting: false, sentinel_count: 3 }
+        View {
+            epoch,
+            primary: port.map(host),
+            is_down: false,
+            is_promoting: false,
+            sentinel_count: 3,
+            knows_replicas: true,
+        }
     }
 
     #[test]
