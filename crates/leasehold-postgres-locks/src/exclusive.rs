@@ -114,6 +114,9 @@ impl TransactionLock {
     /// * No other session holds a conflicting lock from before the first statement of the work until its
     ///   commit or rollback, even if the work fails, panics or is dropped, or if this process is killed. The
     ///   server releases the lock at the latest when it notices that the connection is closed.
+    /// * If this host loses power or is cut off, the server ends the transaction after about 30 s, or after the
+    ///   session's own `tcp_user_timeout`. It does so too if a large result stays unread for that long. Behind a
+    ///   pooler, the pooler's own TCP settings decide.
     /// * The work sees everything that earlier holders committed. The transaction is always `READ COMMITTED`,
     ///   so each statement reads what was committed before it began.
     /// * `Ok` means committed. If the work ignores the error of a statement, the result is

@@ -22,6 +22,16 @@ pub const LIMIT_IDLE: &str = "pg_catalog.set_config('idle_in_transaction_session
     CASE WHEN pg_catalog.current_setting('idle_in_transaction_session_timeout') OPERATOR(pg_catalog.=) '0' THEN '5min'
     ELSE pg_catalog.current_setting('idle_in_transaction_session_timeout') END, true)";
 
+/// An expression that makes the server end this transaction 30 s after its client's host has vanished, or after
+/// the session's own `tcp_user_timeout`. A live host acknowledges the probes, however long its work takes.
+///
+/// Without the keepalives, the server would wait for two hours. They pause while an answer is unacknowledged,
+/// and it would then wait for a quarter of an hour.
+pub const LIMIT_SILENCE: &str = "pg_catalog.concat(pg_catalog.set_config('tcp_keepalives_idle', '10', true),
+    pg_catalog.set_config('tcp_keepalives_interval', '5', true), pg_catalog.set_config('tcp_keepalives_count', '4', true),
+    CASE WHEN pg_catalog.texteq(pg_catalog.current_setting('tcp_user_timeout'), '0')
+    THEN pg_catalog.set_config('tcp_user_timeout', '30s', true) END)";
+
 /// Sets the savepoint, in the same round trip as the first statement of `first`.
 pub async fn begin<T>(tx: &Transaction<'_>, first: Pin<&mut impl Future<Output = T>>) -> T {
     // Statements are sent in the order in which they are first polled. The result of the savepoint can be

@@ -1,7 +1,7 @@
 //! Acquiring the lock: at once if it is free, otherwise in the server's queue, with a timeout.
 
 use super::{LockError, TransactionLock};
-use crate::key::Key;
+use crate::{key::Key, work::LIMIT_SILENCE};
 use std::{convert::Infallible, time::Duration};
 use tokio_postgres::{Error, Row, SimpleQueryMessage, Transaction, error::SqlState, types::FromSqlOwned};
 
@@ -13,11 +13,12 @@ impl TransactionLock {
         &self.key
     }
 
-    /// Returns the statement that tries the lock once. It does not overtake waiting sessions.
+    /// Returns the statement that tries the lock once. It does not overtake waiting sessions. Its first column
+    /// says whether the lock was granted. It also limits how long a vanished host keeps the transaction.
     #[doc(hidden)]
     #[must_use]
     pub fn try_sql(&self) -> String {
-        format!("SELECT pg_try_{}", self.lock_call())
+        format!("SELECT pg_try_{}, {LIMIT_SILENCE}", self.lock_call())
     }
 
     /// Returns the statements that wait for the lock, and their timeout, or `None` if the lock is only tried.

@@ -20,6 +20,7 @@ async fn every_case_holds() {
         work_whose_statement_failed_is_never_said_to_be_committed(server.reset()),
         a_lock_in_a_transaction_of_the_users_own_refuses_a_snapshot_that_is_older(server.reset()),
         a_session_that_ends_during_the_work_leaves_no_lock_and_no_write(server.reset()),
+        the_limit_for_a_vanished_host_lasts_for_the_transaction_and_yields_to_the_sessions(server.reset()),
     );
 }
 
@@ -194,4 +195,22 @@ async fn a_session_that_ends_during_the_work_leaves_no_lock_and_no_write(server:
     assert!(matches!(ended, LockError::Unknown(_)), "{ended}");
     server.until(LOCKS, "0").await;
     assert_eq!(server.sql("SELECT count(*) FROM t"), "0");
+}
+
+async fn the_limit_for_a_vanished_host_lasts_for_the_transaction_and_yields_to_the_sessions(
+    server: &PostgresServer,
+) {
+    const LIMITS: &str =
+        "SELECT current_setting('tcp_keepalives_idle') || ' ' || current_setting('tcp_user_timeout')";
+    let mut client = client(&server.url()).await;
+    for (own, expected) in [("0", "10 30000"), ("90000", "10 90000")] {
+        client
+            .batch_execute(&format!("SET tcp_keepalives_idle = 600; SET tcp_user_timeout = {own}"))
+            .await
+            .unwrap();
+        let inside = exclusive(&mut client, "job", async |tx| tx.query_one(LIMITS, &[]).await).await.unwrap();
+        assert_eq!(inside.get::<_, &str>(0), expected);
+        let after = client.query_one(LIMITS, &[]).await.unwrap();
+        assert_eq!(after.get::<_, &str>(0), format!("600 {own}"));
+    }
 }
