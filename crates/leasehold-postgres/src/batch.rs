@@ -6,11 +6,10 @@
 
 use crate::{
     entry::Keys,
-    error::LOCK_TIMEOUT,
     statements::{Statement, Statements},
 };
 use leasehold_core::driver::Key;
-use std::{sync::Arc, time::Duration};
+use std::sync::Arc;
 use tokio_postgres::types::ToSql;
 
 /// The parameters of a batch: one array for each column, with one element for each request.
@@ -18,10 +17,6 @@ type Arrays<'a> = Vec<Box<dyn ToSql + Send + Sync + 'a>>;
 
 /// One caller's request within a batch.
 pub(crate) trait BatchRequest: Sized + Send + Sync + 'static {
-    /// How long the request waits for a new connection to log in, before it borrows the connection that the
-    /// pool keeps for lease renewals.
-    const LOGIN_WAIT: Duration = LOCK_TIMEOUT;
-
     /// Selects the statement that executes a batch of these requests.
     fn statement(statements: &Statements) -> &Statement;
 
@@ -147,10 +142,6 @@ pub(crate) struct Notify {
 }
 
 impl BatchRequest for Notify {
-    // A process may exit right after it releases its last lease, so the notification must not wait for a
-    // login.
-    const LOGIN_WAIT: Duration = Duration::ZERO;
-
     fn statement(statements: &Statements) -> &Statement {
         &statements.notify
     }

@@ -116,7 +116,12 @@ impl Connection {
 
     /// Whether new requests should use this connection.
     pub(crate) fn is_usable(&self) -> bool {
-        self.may_answer() && !self.has_timed_out() && !self.is_doubted.load(Ordering::Relaxed)
+        self.may_answer() && !self.is_late()
+    }
+
+    /// Whether the connection is doubted, or has timed out.
+    pub(crate) fn is_late(&self) -> bool {
+        self.has_timed_out() || self.is_doubted.load(Ordering::Relaxed)
     }
 
     /// Whether the connection has not failed, although its answers may be late.
@@ -177,9 +182,18 @@ impl Connection {
         answer
     }
 
-    /// Runs the first statement, before the connection is shared.
+    /// Runs the first statement, before the connection is shared. The limit of the login covers it.
     pub(crate) async fn query_first(&self, statement: &Statement) -> Result<Vec<Row>, Fault> {
-        self.with_timeout(self.client.query_typed(&statement.sql, &[])).await
+        // If the login is dropped meanwhile, the count makes the connection close without the answer.
+        self.pending_count.fetch_add(1, Ordering::Relaxed);
+        let rows = self.client.query_typed(&statement.sql, &[]).await;
+        self.pending_count.fetch_sub(1, Ordering::Relaxed);
+        Ok(rows?)
+    }
+
+    /// Sends an empty query. An answer within `limit` makes a late connection usable again.
+    pub(crate) async fn ping(&self, limit: Duration) {
+        self.within(limit, self.client.simple_query("")).await.ok();
     }
 
     /// Runs statements without parameters.
@@ -192,7 +206,14 @@ impl Connection {
 
     /// Awaits `request` within the response timeout, and records whether the server still answers.
     async fn with_timeout<T>(&self, request: impl Future<Output = Result<T, Error>>) -> Result<T, Fault> {
-        let limit = self.limits.for_caller(self.limits.response());
+        self.within(self.limits.for_caller(self.limits.response()), request).await
+    }
+
+    async fn within<T>(
+        &self,
+        limit: Duration,
+        request: impl Future<Output = Result<T, Error>>,
+    ) -> Result<T, Fault> {
         match timeout(limit, request).await {
             Ok(answer) => {
                 let answer = answer?;

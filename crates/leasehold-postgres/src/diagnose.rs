@@ -88,7 +88,7 @@ async fn has_transaction_pooler(pool: &Pool) -> Result<bool, DriverError> {
         return Ok(false);
     }
     // The check needs a connection that no other request uses meanwhile.
-    let connection = pool.server.connect(None).await?;
+    let connection = pool.server.connect().await?;
     Ok(!pool.server.is_one_session(&connection).await?)
 }
 

@@ -86,6 +86,11 @@ pub(crate) fn unreplicated_error() -> DriverError {
     )
 }
 
+/// Returns the error for a login whose session accepts no writes.
+pub(crate) fn read_only_error() -> DriverError {
+    DriverError::refused(StoreErrorKind::ReadOnly).because(STANDBY_ADVICE)
+}
+
 impl Fault {
     fn db_error(&self) -> Option<&DbError> {
         match self {
@@ -115,7 +120,11 @@ impl Fault {
     }
 
     pub(crate) fn is_read_only(&self) -> bool {
-        matches!(self, Self::Postgres(error) if classify(error) == StoreErrorKind::ReadOnly)
+        match self {
+            Self::Postgres(error) => classify(error) == StoreErrorKind::ReadOnly,
+            Self::Driver(error) => *error.kind() == StoreErrorKind::ReadOnly,
+            Self::Timeout(_) => false,
+        }
     }
 
     /// Whether a login may have failed only because of the settings that were sent with it. PgBouncer and
@@ -145,22 +154,11 @@ pub(crate) fn describe_error(error: &tokio_postgres::Error) -> String {
         return message;
     }
     let message = describe_client_error(error);
-    let known_error = CLIENT_ERROR_ADVICE.iter().find(|(text, _)| message.contains(text));
-    known_error.map_or_else(|| unreachable(message), |(_, explanation)| (*explanation).to_owned())
+    if message.contains("password missing") { PASSWORD_ADVICE.to_owned() } else { unreachable(message) }
 }
 
-/// The text by which `tokio_postgres` reports a host that accepts no writes.
-const READ_ONLY_MESSAGE: &str = "does not allow writes";
-
-/// Fragments of the client's own error messages, each with the explanation that replaces the message.
-const CLIENT_ERROR_ADVICE: [(&str, &str); 2] = [
-    (
-        "password missing",
-        "the server requires a password; put it in the address, in PGPASSWORD, or in a line of ~/.pgpass \
-         for this host, port, database and user",
-    ),
-    (READ_ONLY_MESSAGE, STANDBY_ADVICE),
-];
+const PASSWORD_ADVICE: &str = "the server requires a password; put it in the address, in PGPASSWORD, or in a \
+                               line of ~/.pgpass for this host, port, database and user";
 const STANDBY_ADVICE: &str = "it is a standby, or default_transaction_read_only is on: use the address of \
                               the primary, or list all hosts";
 
@@ -270,9 +268,6 @@ pub(crate) const NOT_LAID_OUT: &str = "the store's schema does not exist in this
 fn classify_client_error(error: &tokio_postgres::Error) -> StoreErrorKind {
     let message = describe_client_error(error);
     let is_io = error.is_closed() || error.source().is_some_and(|cause| cause.is::<std::io::Error>());
-    if message.contains(READ_ONLY_MESSAGE) {
-        return StoreErrorKind::ReadOnly;
-    }
     if let Some(kind) = untrusted(&message) {
         return kind;
     }

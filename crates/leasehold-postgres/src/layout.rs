@@ -116,7 +116,7 @@ pub async fn migrate(config: &Config) -> Result<(), StoreError> {
 /// Creates the schema, or migrates it to the current layout. If it is up to date, only advances a [lagging
 /// sequence](lagging_sequence).
 pub(crate) async fn lay_out(server: &Arc<Server>) -> Result<(), DriverError> {
-    let connection = server.connect(None).await?;
+    let connection = server.connect().await?;
     // An up-to-date schema is handled without a transaction, which a pooler in statement mode would refuse.
     if let Ok(SchemaContent::Version(LAYOUT_VERSION)) =
         inspect_schema(&connection, server.config.schema()).await

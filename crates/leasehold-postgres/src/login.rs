@@ -1,9 +1,12 @@
-//! Connects to a server that may have several addresses.
+//! Finds the server among the hosts of an address, each of which may have several IP addresses.
 //!
-//! A host name often has two addresses, and one of them may never answer. So the next address is tried when
-//! the one before has failed, or has been silent for a while. The first login that succeeds is used.
+//! A host, or the lookup of its name, may never answer. So the next one is tried when the one before has
+//! failed, or has been silent for a while. The first session that suits the store is used.
 
-use crate::{config::port_of_host, error::Fault};
+use crate::{
+    config::port_of_host,
+    error::{Fault, read_only_error},
+};
 use leasehold_core::{
     AttemptId, StoreErrorKind,
     driver::{
@@ -11,11 +14,11 @@ use leasehold_core::{
         link::{first_ok, lookup},
         unreachable,
     },
+    sync::lock,
 };
 use std::{
-    io,
     net::{IpAddr, SocketAddr},
-    sync::atomic::{AtomicBool, Ordering::Relaxed},
+    sync::Mutex,
     time::Duration,
 };
 use tokio::time::timeout;
@@ -35,66 +38,81 @@ pub(crate) type Login = (Client, Connection<Socket, Stream>);
 /// The delay before the next address is tried, unless a quarter of the connect timeout is shorter.
 const HEAD_START: Duration = Duration::from_millis(500);
 
-/// Returns the first login that succeeds on any address. Each attempt gets the full connect timeout.
+/// Whether a session accepts writes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum SessionKind {
+    Writable,
+    /// A read-only session of a server that is no standby.
+    ReadOnly,
+    Standby,
+}
+
+/// Returns the first session of the kind that `settings` ask for. `connect` opens one at a single address.
+/// Each lookup and each address gets the full connect timeout.
 ///
 /// With `allows_read_only`, falls back to a read-only session if no host accepts writes, but never on a
-/// standby.
-pub(crate) async fn log_in(
+/// standby. That may lag, and it does not see the advisory locks that show which lease holders are alive.
+pub(crate) async fn log_in<T, F: Future<Output = Result<(T, SessionKind), Fault>>>(
     settings: &Config,
-    tls: &MakeRustlsConnect,
     connect_timeout: Duration,
     allows_read_only: bool,
-) -> Result<Login, Fault> {
-    let configs = match timeout(connect_timeout, resolve_configs(settings)).await {
-        Ok(Ok(configs)) => configs.into_iter(),
-        Ok(Err(error)) => {
-            let cause = unreachable(error.to_string());
-            return Err(DriverError::refused(StoreErrorKind::Unreachable).because(cause).into());
-        }
-        Err(_) => return Err(Fault::Timeout(connect_timeout)),
-    };
-
-    let connect = async |config: Config| match timeout(connect_timeout, config.connect(tls.clone())).await {
-        Ok(result) => result.map_err(Fault::from),
-        Err(_) => Err(Fault::Timeout(connect_timeout)),
-    };
-    let head_start = HEAD_START.min(connect_timeout / 4);
-
-    // `first_ok` returns only one error, so this records whether any host was rejected as read-only.
-    let was_read_only = AtomicBool::new(false);
-    let log_in_writable = async |config| {
-        let result = connect(config).await;
-        if result.as_ref().is_err_and(Fault::is_read_only) {
-            was_read_only.store(true, Relaxed);
-        }
-        result
-    };
-    let login = first_ok(head_start, configs.clone().map(log_in_writable).collect(), is_refusal).await;
-
-    if allows_read_only && was_read_only.load(Relaxed) && !matches!(login, Some(Ok(_))) {
-        // A standby is rejected even for reading: it may lag, and it does not see the advisory locks that
-        // show which lease holders are alive.
-        let log_in_read_only = async |mut config: Config| {
-            config.target_session_attrs(TargetSessionAttrs::Any);
-            match connect(config).await? {
-                (_, connection) if connection.parameter("in_hot_standby") == Some("on") => {
-                    Err(StoreErrorKind::ReadOnly.into())
-                }
-                login => Ok(login),
+    connect: impl Fn(Config) -> F,
+) -> Result<T, Fault> {
+    let wants_read_only = settings.get_target_session_attrs() == TargetSessionAttrs::ReadOnly;
+    let read_only_session = Mutex::new(None);
+    let try_address = |config| async {
+        let connecting = timeout(connect_timeout, connect(config));
+        let (session, kind) = connecting.await.map_err(|_| Fault::Timeout(connect_timeout))??;
+        match (kind, wants_read_only) {
+            (SessionKind::Writable, false) | (SessionKind::ReadOnly | SessionKind::Standby, true) => {
+                Ok(session)
             }
-        };
-        if let Some(Ok(login)) =
-            first_ok(head_start, configs.map(log_in_read_only).collect(), is_refusal).await
-        {
-            return Ok(login);
+            (SessionKind::Writable, true) => {
+                Err(unreachable_fault("the database is not read-only".to_owned()))
+            }
+            (SessionKind::ReadOnly, false) if allows_read_only => {
+                lock(&read_only_session).get_or_insert(session);
+                Err(read_only_error().into())
+            }
+            (SessionKind::ReadOnly | SessionKind::Standby, false) => Err(read_only_error().into()),
         }
-    }
+    };
 
-    match login {
-        Some(result) => result.map_err(|fault| classify_failure(settings, fault)),
-        // There was no address to try.
-        None => Err(StoreErrorKind::Unreachable.into()),
+    let head_start = HEAD_START.min(connect_timeout / 4);
+    let mut attempts = Vec::new();
+    for index in 0..host_count(settings) {
+        let try_address = &try_address;
+        attempts.push(async move {
+            let resolving = timeout(connect_timeout, resolve_host(settings, index));
+            let configs = resolving.await.map_err(|_| Fault::Timeout(connect_timeout))??;
+            first_session(settings, head_start, configs.into_iter().map(try_address).collect()).await
+        });
     }
+    let login = first_session(settings, head_start, attempts).await;
+    login.or_else(|fault| lock(&read_only_session).take().ok_or_else(|| classify_failure(settings, fault)))
+}
+
+/// Starts `attempts` in turn, or in a random order if the address asks for that, and returns the first success.
+async fn first_session<T>(
+    settings: &Config,
+    head_start: Duration,
+    mut attempts: Vec<impl Future<Output = Result<T, Fault>>>,
+) -> Result<T, Fault> {
+    if settings.get_load_balance_hosts() == LoadBalanceHosts::Random {
+        // Sorting by random keys shuffles the attempts.
+        attempts.sort_by_cached_key(|_| *AttemptId::random().as_bytes());
+    }
+    let outcome = first_ok(head_start, attempts, is_refusal).await;
+    // Without an outcome, there was no address to try.
+    outcome.unwrap_or_else(|| Err(StoreErrorKind::Unreachable.into()))
+}
+
+fn host_count(settings: &Config) -> usize {
+    settings.get_hosts().len().max(settings.get_hostaddrs().len())
+}
+
+fn unreachable_fault(cause: String) -> Fault {
+    DriverError::refused(StoreErrorKind::Unreachable).because(cause).into()
 }
 
 /// Whether a server rejected the login, as opposed to being unreachable or still starting.
@@ -105,51 +123,29 @@ fn is_refusal(fault: &Fault) -> bool {
 /// Reports a list of hosts without a primary as unreachable instead of read-only, because that is a normal,
 /// transient state during a switchover. Other faults are returned unchanged.
 fn classify_failure(settings: &Config, fault: Fault) -> Fault {
-    let has_several_hosts = settings.get_hosts().len().max(settings.get_hostaddrs().len()) > 1;
-    if has_several_hosts && fault.is_read_only() {
+    if host_count(settings) > 1 && fault.is_read_only() {
         let cause =
             "none of the hosts accepts writes; unless a standby is being promoted, check the list of hosts";
-        return DriverError::refused(StoreErrorKind::Unreachable).because(cause).into();
+        return unreachable_fault(cause.to_owned());
     }
     fault
 }
 
-/// Returns one configuration for each address of each host, in the order in which they are tried. A name that
-/// cannot be resolved is an error only if no other host is left.
-async fn resolve_configs(settings: &Config) -> io::Result<Vec<Config>> {
-    let mut lookup_error = None;
-    let hosts = settings.get_hosts();
-    let addresses = settings.get_hostaddrs();
-    let mut configs = Vec::new();
-    for index in 0..hosts.len().max(addresses.len()) {
-        let host = hosts.get(index);
-        let port = port_of_host(settings, index);
-        match (host, addresses.get(index)) {
-            // An explicit `hostaddr` takes the place of the lookup.
-            (host, Some(address)) => configs.push(config_for_address(settings, host, Some(*address), port)),
-            (Some(Host::Tcp(name)), None) => match lookup(name, port).await {
-                Ok(socket_addresses) => {
-                    configs.extend(
-                        socket_addresses
-                            .iter()
-                            .map(|address| config_for_address(settings, host, unscoped_ip(address), port)),
-                    );
-                }
-                Err(error) => lookup_error = Some(error),
-            },
-            // A Unix socket has no IP address.
-            (host, None) => configs.push(config_for_address(settings, host, None, port)),
-        }
-    }
-
-    if settings.get_load_balance_hosts() == LoadBalanceHosts::Random {
-        // Sorting by random keys shuffles the addresses.
-        configs.sort_by_cached_key(|_| *AttemptId::random().as_bytes());
-    }
-    match lookup_error {
-        Some(error) if configs.is_empty() => Err(error),
-        _ => Ok(configs),
-    }
+/// Returns one configuration for each address of the host at `index`.
+async fn resolve_host(settings: &Config, index: usize) -> Result<Vec<Config>, Fault> {
+    let host = settings.get_hosts().get(index);
+    let port = port_of_host(settings, index);
+    let addresses = match (host, settings.get_hostaddrs().get(index)) {
+        // An explicit `hostaddr` takes the place of the lookup.
+        (_, Some(address)) => vec![Some(*address)],
+        (Some(Host::Tcp(name)), None) => match lookup(name, port).await {
+            Ok(addresses) => addresses.iter().map(unscoped_ip).collect(),
+            Err(error) => return Err(unreachable_fault(unreachable(error.to_string()))),
+        },
+        // A Unix socket has no IP address.
+        (_, None) => vec![None],
+    };
+    Ok(addresses.into_iter().map(|address| config_for_address(settings, host, address, port)).collect())
 }
 
 /// Returns the IP address, or `None` if it has a zone. `tokio_postgres` keeps a zone only if it resolves the
@@ -163,6 +159,9 @@ const fn unscoped_ip(address: &SocketAddr) -> Option<IpAddr> {
 
 /// Copies `settings` for one address of one host. Hosts cannot be removed from a `Config`, so
 /// it is built anew.
+///
+/// `target_session_attrs` is left out. The client would check it with `SHOW`, which a proxy that balances reads
+/// may send to a standby.
 fn config_for_address(settings: &Config, host: Option<&Host>, address: Option<IpAddr>, port: u16) -> Config {
     let mut config = Config::new();
     match host {
@@ -208,7 +207,6 @@ fn config_for_address(settings: &Config, host: Option<&Host>, address: Option<Ip
         .ssl_negotiation(settings.get_ssl_negotiation())
         .keepalives(settings.get_keepalives())
         .keepalives_idle(settings.get_keepalives_idle())
-        .target_session_attrs(settings.get_target_session_attrs())
         .channel_binding(settings.get_channel_binding());
     config
 }

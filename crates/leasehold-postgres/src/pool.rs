@@ -2,8 +2,7 @@
 //!
 //! # Choosing a connection
 //! A connection answers in order, so a statement that waits for a row lock delays all those behind it, and a
-//! delayed renewal can lose a lease. The pool therefore has two kinds of [`Slot`], each of which opens its
-//! connection on first use:
+//! delayed renewal can lose a lease. The pool therefore has two kinds of [`Slot`]:
 //!
 //! - The *renewal slot* runs lease renewals and reads, which never wait for a row lock.
 //! - The *write slots* run writes, which may wait for up to [`LOCK_TIMEOUT`]. If there are several, the pool
@@ -13,10 +12,15 @@
 //!
 //! - There is no write slot.
 //! - No lease has been renewed yet, no write slot is open, and few requests are queued.
-//! - A write slot is slow to log in. Writes then borrow the renewal slot one at a time.
+//! - No unblocked write slot is open. Writes then borrow the renewal slot one at a time.
 //! - The write is batched, and is itself part of a renewal.
 //!
 //! Callers may also choose the renewal slot themselves, for a statement that waits briefly or not at all.
+//!
+//! # Growing
+//! A server may take no new connection, or take long over it, while the open ones work. So a write that would
+//! prefer a closed slot starts its login in the background, and uses an open one. Reads and renewals move to a
+//! write slot if their own connection has ended, and its replacement is refused.
 //!
 //! # Late answers
 //! A connection whose answer is late is marked as *doubted*: it may be dead, or the server may only be slow.
@@ -31,21 +35,21 @@ mod slot;
 
 use crate::{
     batch::{BatchRequest, Delete, Get, List, Notify, Put},
-    connection::Values,
+    connection::{Connection, Values},
     entry::request_index,
     error::{Fault, LOCK_TIMEOUT},
     server::Server,
     statements::{Effect, Statement},
 };
 use leasehold_core::{
-    StoreErrorKind,
+    StoreErrorKind, Verb,
     driver::{
         DriverError,
         link::{Batch, Batcher, Caller, either_ok, inherit_renewal, is_renewal},
     },
     sync::lock,
 };
-use slot::{BlockingGuard, Slot};
+use slot::{BlockingGuard, ConnectResult, Slot};
 use std::{
     sync::{
         Arc, Mutex,
@@ -53,7 +57,7 @@ use std::{
     },
     time::Duration,
 };
-use tokio::time::sleep;
+use tokio::time::timeout;
 use tokio_postgres::{Row, types::ToSql};
 
 /// The most requests that may queue on the renewal connection before writes open a connection of their own.
@@ -83,6 +87,12 @@ struct ConnectionPermit<'a> {
     slot: &'a Slot,
     /// The guard of `Pool::borrow_lock`, if `slot` is the renewal slot standing in for a write slot.
     _borrow_guard: Option<tokio::sync::MutexGuard<'a, ()>>,
+}
+
+impl<'a> ConnectionPermit<'a> {
+    const fn new(slot: &'a Slot) -> Self {
+        Self { slot, _borrow_guard: None }
+    }
 }
 
 /// A slot chosen for a statement that may wait for a lock. Other writes avoid the slot until this is dropped.
@@ -183,9 +193,13 @@ impl Pool {
         if self.may_share_renewal_slot(1) { &self.renewal_slot } else { self.choose_write_slot() }
     }
 
-    /// Returns the least busy write slot, or the renewal slot if there are no write slots.
+    /// Returns the least busy write slot, or the renewal slot if there are no write slots. It may be closed.
     fn choose_write_slot(&self) -> &Slot {
-        least_busy(&self.write_slots).unwrap_or(&self.renewal_slot)
+        least_busy(self.write_slots.iter()).unwrap_or(&self.renewal_slot)
+    }
+
+    fn is_write_slot(&self, slot: &Slot) -> bool {
+        !std::ptr::eq(slot, &self.renewal_slot)
     }
 
     /// Whether there are several write slots, and at most one of them is unblocked.
@@ -194,19 +208,27 @@ impl Pool {
             && self.write_slots.iter().filter(|slot| !slot.may_be_blocked()).count() <= 1
     }
 
-    /// Reserves a slot for a write whose row may be locked. Returns `None` if the write needs one of several
-    /// write slots, and at most one of them is unblocked.
+    /// Reserves a slot for a write whose row may be locked. Returns `None` if the write needs a write slot, and
+    /// that is closed, or is the last unblocked one of several.
     pub(crate) fn try_reserve(&self) -> Option<Reservation<'_>> {
         let _guard = lock(&self.reservation_lock);
-        if !self.may_share_renewal_slot(1) && self.is_short_of_unblocked_slots() {
+        let slot = self.choose_blocking_slot();
+        if self.is_write_slot(slot) && (!slot.is_open() || self.is_short_of_unblocked_slots()) {
             return None;
         }
-        Some(Reservation::new(self.choose_blocking_slot()))
+        Some(Reservation::new(slot))
     }
 
-    /// Reserves a slot for a write whose row was just found locked. The write queues behind other blocked
-    /// writes rather than take the last unblocked slot.
-    pub(crate) fn reserve_for_locked(&self) -> Reservation<'_> {
+    /// Reserves a slot for a write whose row was just found locked.
+    pub(crate) async fn reserve_for_locked(&self) -> Reservation<'_> {
+        let reservation = self.choose_for_locked();
+        // This write has to wait anyway, and would block whichever connection stood in for its own.
+        timeout(LOCK_TIMEOUT, reservation.slot.connection(&self.server)).await.ok();
+        reservation
+    }
+
+    /// Queues the write behind other blocked writes, rather than take the last unblocked slot.
+    fn choose_for_locked(&self) -> Reservation<'_> {
         let _guard = lock(&self.reservation_lock);
         let blocked_slots = self.write_slots.iter().filter(|slot| slot.may_be_blocked());
         let least_busy_blocked = blocked_slots.min_by_key(|slot| slot.pending_requests());
@@ -241,8 +263,8 @@ impl Pool {
         statement: &Statement,
         values: Values<'_>,
     ) -> Result<Answer, DriverError> {
-        let permit = self.permit(reservation.slot, LOCK_TIMEOUT).await?;
-        // The permit may be for the renewal slot, which the reservation has not marked.
+        let permit = self.permit(reservation.slot).await?;
+        // The permit may be for another slot, which the reservation has not marked.
         let _blocking = permit.slot.mark_blocking();
         self.query(permit.slot, statement, values).await
     }
@@ -253,44 +275,76 @@ impl Pool {
         size: usize,
     ) -> Result<ConnectionPermit<'_>, DriverError> {
         let statement = R::statement(&self.server.statements);
-        // A lease with several holders is renewed by a batched write, which has no time to wait for a write
-        // slot's login.
+        // A lease with several holders is renewed by a batched write, which must not queue behind other
+        // writes.
         let uses_renewal_slot = statement.effect == Effect::None
             || is_renewal()
             || (self.may_share_renewal_slot(size) && !self.renewal_slot.may_be_blocked());
         let slot = if uses_renewal_slot { &self.renewal_slot } else { self.choose_write_slot() };
-        self.permit(slot, R::LOGIN_WAIT).await
+        self.permit(slot).await
     }
 
-    /// Opens the connection of `slot`, or borrows the renewal connection if the login takes longer than
-    /// `login_wait`.
-    async fn permit<'a>(
-        &'a self,
-        slot: &'a Slot,
-        login_wait: Duration,
-    ) -> Result<ConnectionPermit<'a>, DriverError> {
+    /// Returns a permit for `wanted`, or for an open slot that stands in while `wanted` logs in. It waits for
+    /// the login only if there is no such slot.
+    async fn permit<'a>(&'a self, wanted: &'a Slot) -> Result<ConnectionPermit<'a>, DriverError> {
         // A renewal does not wait here for a replacement connection, because `query_or_doubt` hedges it.
-        if slot.doubted_for_renewal().is_some() {
-            return Ok(ConnectionPermit { slot, _borrow_guard: None });
+        if wanted.is_open() || wanted.doubted_for_renewal().is_some() {
+            return Ok(ConnectionPermit::new(wanted));
         }
-        // A login to a slow server takes many round trips, whereas one borrowing statement delays renewals
-        // only briefly. So after `login_wait`, borrowing is the smaller cost.
-        let borrow = async {
-            if !login_wait.is_zero() {
-                sleep(login_wait).await;
+
+        if self.is_write_slot(wanted) {
+            let login = wanted.connection(&self.server);
+            let free_slots = self.write_slots.iter().filter(|slot| slot.is_open() && !slot.may_be_blocked());
+            if let Some(slot) = least_busy(free_slots) {
+                self.report_refusal(wanted);
+                return Ok(ConnectionPermit::new(slot));
             }
-            self.borrow_lock.lock().await
-        };
-        tokio::select! {
-            biased;
-            result = slot.connection(&self.server) => {
-                // The statement has not been sent, so it has certainly changed nothing.
-                result.map_err(|error| error.with_unknown(false))?;
-                Ok(ConnectionPermit { slot, _borrow_guard: None })
+            if self.renewal_slot.is_open() {
+                self.report_refusal(wanted);
+                return Ok(tokio::select! {
+                    biased;
+                    Ok(_) = login => ConnectionPermit::new(wanted),
+                    guard = self.borrow_lock.lock() => {
+                        ConnectionPermit { slot: &self.renewal_slot, _borrow_guard: Some(guard) }
+                    }
+                });
             }
-            guard = borrow, if !std::ptr::eq(slot, &self.renewal_slot) => {
-                Ok(ConnectionPermit { slot: &self.renewal_slot, _borrow_guard: Some(guard) })
-            }
+        }
+
+        // The statement has not been sent, so it has certainly changed nothing.
+        self.connection(wanted).await.map_err(|error| error.with_unknown(false))?;
+        Ok(ConnectionPermit::new(wanted))
+    }
+
+    /// Returns the connection of `slot`, or that of another slot if the server has refused to replace it.
+    async fn connection(&self, slot: &Slot) -> ConnectResult {
+        let login = slot.connection(&self.server);
+        if let Some(connection) = self.stand_in_for(slot) {
+            return Ok(connection);
+        }
+        login.await.or_else(|error| self.stand_in_for(slot).ok_or(error))
+    }
+
+    fn stand_in_for(&self, slot: &Slot) -> Option<Arc<Connection>> {
+        if !slot.is_refused() {
+            return None;
+        }
+        let connection = self.open_connection()?;
+        self.report_refusal(slot);
+        Some(connection)
+    }
+
+    /// Returns the least busy of the usable connections.
+    pub(crate) fn open_connection(&self) -> Option<Arc<Connection>> {
+        let open_slots = self.write_slots.iter().chain([&self.renewal_slot]).filter(|slot| slot.is_open());
+        least_busy(open_slots)?.current()
+    }
+
+    /// Logs a failed login that no caller sees, once until the slot is open again.
+    fn report_refusal(&self, slot: &Slot) {
+        if let Some(error) = slot.take_unreported_failure() {
+            let error = error.into_store_error(Verb::Connect, &self.server.config.address(), None);
+            tracing::warn!(%error, "could not open another connection; requests share the open ones");
         }
     }
 
@@ -341,8 +395,8 @@ impl Pool {
         Ok(Answer { rows, earlier_error })
     }
 
-    /// Runs a statement, and repeats it after transaction conflicts, and at most once after a lost
-    /// connection. An [`Effect::Once`] statement is not repeated if it may have been committed.
+    /// Runs a statement, and repeats it after transaction conflicts, and at most once after `slot` has lost
+    /// its connection. An [`Effect::Once`] statement is not repeated if it may have been committed.
     async fn query_with_retries(
         &self,
         slot: &Slot,
@@ -355,11 +409,12 @@ impl Pool {
         let mut conflicts = 0;
         let may_write = statement.effect != Effect::None;
         loop {
-            let connection = match slot.connection(&self.server).await {
+            let connection = match self.connection(slot).await {
                 Ok(connection) => connection,
                 // This attempt was not sent, so only an earlier one can have written anything.
                 Err(error) => return Err(error.with_unknown(may_write && earlier_error.is_some())),
             };
+            let is_stand_in = slot.is_refused();
             let fault = match connection.query_or_doubt(statement, values, doubt_after).await {
                 Ok(rows) => return Ok(Answer { rows, earlier_error }),
                 Err(fault) => fault,
@@ -388,7 +443,8 @@ impl Pool {
             if !may_retry || (statement.effect == Effect::Once && may_have_written) {
                 return Err(error);
             }
-            has_reconnected = true;
+            // The other connections may have ended for the same reason, which the failed login tells best.
+            has_reconnected = !is_stand_in;
             if may_have_written {
                 earlier_error = Some(error);
             }
@@ -481,8 +537,8 @@ impl Pool {
 }
 
 /// Returns the slot with the fewest pending requests, preferring unblocked slots.
-fn least_busy(slots: &[Slot]) -> Option<&Slot> {
-    slots.iter().min_by_key(|slot| (slot.may_be_blocked(), slot.pending_requests()))
+fn least_busy<'a>(slots: impl IntoIterator<Item = &'a Slot>) -> Option<&'a Slot> {
+    slots.into_iter().min_by_key(|slot| (slot.may_be_blocked(), slot.pending_requests()))
 }
 
 /// Converts the error of a whole batch into the outcome of each of its requests.

@@ -3,8 +3,11 @@
 //!
 //! An entry that ends with the session contains the key of the lock. Each statement that checks whether the
 //! entry is live tries the lock: if it is free, the process or its connection has ended. A restart of the
-//! server, a failover, `pg_terminate_backend` or a cut cable also ends the connection. It is then opened
-//! again at once, with the same lock. Until then, the server refuses to extend the entry.
+//! server, a failover or `pg_terminate_backend` also ends the connection. It is then opened again at once,
+//! with the same lock. Until then, the server refuses to extend the entry.
+//!
+//! Silence proves no crash, because a holder that is cut off works on. So the server is told to keep a silent
+//! session for longer than the ttl of any entry that ends with it.
 
 use crate::{entry::random, pool::Pool, pooler::POOLER_NOTICE, server::Listener};
 use leasehold_core::{
@@ -14,7 +17,10 @@ use leasehold_core::{
 };
 use std::{
     pin::pin,
-    sync::{Arc, Mutex},
+    sync::{
+        Arc, Mutex,
+        atomic::{AtomicU64, Ordering},
+    },
     time::Duration,
 };
 use tokio::{
@@ -31,8 +37,15 @@ const MAX_RECONNECT_DELAY: Duration = Duration::from_millis(500);
 /// How long to wait for the lock before each attempt to terminate an earlier connection that still holds it.
 const LOCK_POLL_INTERVAL: Duration = Duration::from_millis(5);
 
-/// The result of the last attempt to connect, or `None` while the first one is in progress.
-type ConnectStatus = Option<Result<(), DriverError>>;
+/// After this many seconds of silence, the server sends its first keepalive probe. So the last packet that it
+/// got can precede a partition by as much, and the ttl counts only from then.
+const KEEPALIVE_IDLE_SECS: u64 = 5;
+/// How many probes go unanswered before the session ends. Windows always sends this many.
+const KEEPALIVE_PROBES: u64 = 10;
+
+/// The result of the last attempt to connect, or `None` while the first one is in progress. A success has the
+/// longest ttl, in seconds, that the session outlasts in a partition.
+type ConnectStatus = Option<Result<u64, DriverError>>;
 
 /// The session, which is opened when the first entry needs it.
 pub(crate) struct Session {
@@ -41,8 +54,16 @@ pub(crate) struct Session {
     pool: Arc<Pool>,
     // A std mutex, because it is never held across an await.
     connection_task: Mutex<Option<ConnectionTask>>,
+    demands: Arc<Demands>,
+}
+
+/// What writes ask of the task.
+#[derive(Default)]
+struct Demands {
     /// Wakes the task to check its connection before [`CHECK_INTERVAL`] has passed.
-    check_requested: Arc<Notify>,
+    check_requested: Notify,
+    /// The longest ttl of an entry that ends with the session, in seconds.
+    ttl_secs: AtomicU64,
 }
 
 /// The task that keeps the session connected.
@@ -53,7 +74,7 @@ struct ConnectionTask {
 
 impl Session {
     pub(crate) fn new(pool: Arc<Pool>) -> Self {
-        Self { key: random(), pool, connection_task: Mutex::new(None), check_requested: Arc::default() }
+        Self { key: random(), pool, connection_task: Mutex::new(None), demands: Arc::default() }
     }
 
     /// Whether `session` is the id of this session, which is its lock key in decimal.
@@ -61,18 +82,30 @@ impl Session {
         session.parse() == Ok(self.key)
     }
 
-    /// Returns the key of the session's lock. If the session is not running, starts it and waits for its
-    /// first attempt to take the lock.
+    /// Returns the key of the session's lock, for an entry that lives for `ttl`. If the session is not running,
+    /// starts it and waits for its first attempt to take the lock. If it would not outlast `ttl` in a partition,
+    /// waits until the server has a longer limit.
     ///
     /// Fails if the latest attempt has failed. Success does not prove that the lock is still held.
-    pub(crate) async fn wait_for_key(&self) -> Result<i64, DriverError> {
+    pub(crate) async fn wait_for_key(&self, ttl: Duration) -> Result<i64, DriverError> {
+        let ttl_secs = ttl.as_secs() + u64::from(ttl.subsec_nanos() > 0);
+        let previous_secs = self.demands.ttl_secs.fetch_max(ttl_secs, Ordering::Relaxed);
+        // The first demand starts the task, which needs no waking.
+        if (1..ttl_secs).contains(&previous_secs) {
+            self.request_check();
+        }
+        let is_decided = |status: &ConnectStatus| match status {
+            Some(Ok(covered_secs)) => *covered_secs >= ttl_secs,
+            Some(Err(_)) => true,
+            None => false,
+        };
         let mut status_rx = self.watch_status();
-        let status = match status_rx.wait_for(Option::is_some).await {
+        let status = match status_rx.wait_for(is_decided).await {
             Ok(status) => status.clone(),
             Err(_) => None,
         };
         match status {
-            Some(Ok(())) => Ok(self.key),
+            Some(Ok(_)) => Ok(self.key),
             Some(Err(error)) => Err(error),
             None => Err(StoreErrorKind::Closed.into()),
         }
@@ -80,7 +113,7 @@ impl Session {
 
     /// Triggers an immediate check of the connection, because the server may have lost the session.
     pub(crate) fn request_check(&self) {
-        self.check_requested.notify_one();
+        self.demands.check_requested.notify_one();
     }
 
     /// Returns the state of the connection. Starts the task if there is none, or if it has given up.
@@ -97,7 +130,7 @@ impl Session {
         let task = self.pool.server.runtime.spawn(keep_connected(
             self.pool.clone(),
             self.key,
-            self.check_requested.clone(),
+            self.demands.clone(),
             status_tx,
         ));
         *connection_task = Some(ConnectionTask { status_rx: status_rx.clone(), _task: task.into() });
@@ -110,7 +143,7 @@ impl Session {
 async fn keep_connected(
     pool: Arc<Pool>,
     key: i64,
-    check_requested: Arc<Notify>,
+    demands: Arc<Demands>,
     status_tx: watch::Sender<ConnectStatus>,
 ) {
     let mut backoff = link::backoff(MIN_RECONNECT_DELAY, MAX_RECONNECT_DELAY);
@@ -118,12 +151,13 @@ async fn keep_connected(
     // consider it open.
     let mut previous = None;
     loop {
-        match connect(&pool, key).await {
+        let ttl_secs = demands.ttl_secs.load(Ordering::Relaxed);
+        match connect(&pool, key, ttl_secs).await {
             Ok(mut listener) => {
                 drop(previous.take());
                 backoff.reset();
-                status_tx.send_replace(Some(Ok(())));
-                wait_for_end(&pool, &mut listener, &check_requested).await;
+                status_tx.send_replace(Some(Ok(ttl_secs)));
+                wait_for_end(&pool, &mut listener, ttl_secs, &demands, &status_tx).await;
                 previous = Some(listener);
             }
             Err(error) => {
@@ -141,8 +175,8 @@ async fn keep_connected(
 
 /// Connects, and takes the lock. If the server has not noticed the end of an earlier connection of ours, that
 /// connection is terminated. The lock then passes to this one, and is never free in between.
-async fn connect(pool: &Pool, key: i64) -> Result<Listener, DriverError> {
-    let listener = pool.server.listen().await?;
+async fn connect(pool: &Pool, key: i64, ttl_secs: u64) -> Result<Listener, DriverError> {
+    let listener = pool.server.connect_witness().await?;
     if !listener.is_session {
         return Err(StoreErrorKind::Config(POOLER_NOTICE.into()).into());
     }
@@ -153,7 +187,7 @@ async fn connect(pool: &Pool, key: i64) -> Result<Listener, DriverError> {
     let low = u32::from_be_bytes([e, f, g, h]);
     let pid = listener.connection.backend().pid;
 
-    let lock_sql = format!("SELECT pg_catalog.pg_advisory_lock({key})");
+    let lock_sql = format!("{}; SELECT pg_catalog.pg_advisory_lock({key})", outlast_sql(ttl_secs));
     let connection = listener.connection.clone();
     let mut lock_request = pin!(connection.execute(&lock_sql));
     loop {
@@ -171,19 +205,39 @@ async fn connect(pool: &Pool, key: i64) -> Result<Listener, DriverError> {
     Ok(listener)
 }
 
+/// Returns the statements that make the server end a silent session soon after `ttl_secs`, and not before.
+fn outlast_sql(ttl_secs: u64) -> String {
+    let interval = ttl_secs.div_ceil(KEEPALIVE_PROBES).max(1);
+    let limit = KEEPALIVE_IDLE_SECS + interval * KEEPALIVE_PROBES;
+    format!(
+        "SET tcp_user_timeout = '{limit}s'; SET tcp_keepalives_count = {KEEPALIVE_PROBES}; \
+         SET tcp_keepalives_interval = {interval}; SET tcp_keepalives_idle = {KEEPALIVE_IDLE_SECS}"
+    )
+}
+
 /// Returns when the connection has ended or fails a check, for example because its server is no longer the
-/// primary.
+/// primary. Meanwhile, it raises the session's limit if a longer ttl than `covered_secs` is demanded.
 async fn wait_for_end(
     pool: &Pool,
     Listener { connection, notifications, .. }: &mut Listener,
-    check_requested: &Notify,
+    mut covered_secs: u64,
+    demands: &Demands,
+    status_tx: &watch::Sender<ConnectStatus>,
 ) {
     loop {
         tokio::select! {
             // This connection listens to no channel, so `recv` returns only when it has ended.
             _ = notifications.recv() => return,
-            () = check_requested.notified() => {}
+            () = demands.check_requested.notified() => {}
             () = sleep(CHECK_INTERVAL) => {}
+        }
+        let ttl_secs = demands.ttl_secs.load(Ordering::Relaxed);
+        if ttl_secs > covered_secs {
+            if connection.execute(&outlast_sql(ttl_secs)).await.is_err() {
+                return;
+            }
+            covered_secs = ttl_secs;
+            status_tx.send_replace(Some(Ok(covered_secs)));
         }
         if connection.query(&pool.server.statements.check, &[]).await.is_err() {
             return;

@@ -185,7 +185,8 @@ pub(crate) struct Statements {
     /// Removes the expired entries of the collections in the array `$1`, except for locked rows.
     pub(crate) sweep: Statement,
     /// The first query of a connection. Reads the backend's pid, the server's time, the `leasehold.session`
-    /// marker of the login, and the server's start time.
+    /// marker of the login, the server's start time, whether the session is read-only, and whether the server
+    /// is a standby. The clock's function is volatile, so a proxy that balances reads sends this to the primary.
     pub(crate) greeting: Statement,
     /// Terminates a server process, unless its pid now belongs to another one.
     pub(crate) terminate_backend: Statement,
@@ -562,7 +563,8 @@ fn greeting() -> Statement {
         Effect::None,
         format!(
             "SELECT pg_catalog.pg_backend_pid(), {NOW}, pg_catalog.current_setting('leasehold.session', true), \
-             pg_catalog.pg_postmaster_start_time()"
+             pg_catalog.pg_postmaster_start_time(), \
+             pg_catalog.current_setting('transaction_read_only') {EQ} 'on', pg_catalog.pg_is_in_recovery()"
         ),
         &[],
     )

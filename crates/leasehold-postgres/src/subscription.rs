@@ -5,7 +5,7 @@
 //!
 //! - a write that began before the subscription has not committed yet;
 //! - the connection goes through a pooler;
-//! - the store is limited to one connection;
+//! - the store is limited to one connection, or the server takes no further one;
 //! - the server's notification queue is full.
 //!
 //! In these cases, the subscription reports [`Event::Missed`] after each *check* (a call of
@@ -24,7 +24,7 @@ use crate::{
     statements::{Effect, Statement},
 };
 use leasehold_core::{
-    LeaseName, ReplicaId, StoreErrorKind,
+    LeaseName, ReplicaId, StoreErrorKind, Verb,
     driver::{Collection, DriverError, Event, SessionId, Subscription, Topic},
 };
 use std::{collections::BTreeSet, fmt, sync::Arc, time::Duration};
@@ -56,6 +56,8 @@ pub struct PostgresSubscription {
     poll_interval: Interval,
     /// The poll in progress. It is a task, because `next` may be dropped before a slow server answers.
     poll_task: JoinSet<Result<Option<SessionId>, Fault>>,
+    /// The login for a connection of its own, while the subscription has to use one of the pool.
+    login_task: JoinSet<Result<Listener, Fault>>,
     check_count: u32,
     /// Whether a change may have been missed and not reported yet.
     must_report_missed: bool,
@@ -64,10 +66,21 @@ pub struct PostgresSubscription {
 impl PostgresSubscription {
     pub(crate) async fn open(pool: &Pool) -> Result<Self, DriverError> {
         let server = &pool.server;
+        let mut login_task = JoinSet::new();
         let listener = match server.config.connections {
             // If the store may open only one connection, none is left for notifications.
             1 => Listener::without_notifications(pool.renewal_slot().connection(server).await?),
-            _ => server.listen().await?,
+            _ => match server.listen().await {
+                Ok(listener) => listener,
+                Err(fault) => {
+                    let error = DriverError::from(fault);
+                    let Some(connection) = pool.open_connection() else { return Err(error) };
+                    let error = error.into_store_error(Verb::Connect, &server.config.address(), None);
+                    tracing::warn!(%error, "could not open a connection for notifications; polling until that works");
+                    start_login(&mut login_task, server);
+                    Listener::without_notifications(connection)
+                }
+            },
         };
         let mut poll_interval = interval(server.config.session_poll);
         poll_interval.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -80,6 +93,7 @@ impl PostgresSubscription {
             sessions: Vec::new(),
             poll_interval,
             poll_task: JoinSet::new(),
+            login_task,
             check_count: 0,
             must_report_missed: false,
         })
@@ -176,6 +190,22 @@ impl PostgresSubscription {
         if self.topics.contains(&topic) { Some(event) } else { None }
     }
 
+    /// Moves to a connection of its own if that login has succeeded, and repeats it if it has failed.
+    async fn follow_login(&mut self) -> Result<(), Fault> {
+        match self.login_task.try_join_next() {
+            None => {}
+            Some(Ok(Ok(listener))) => {
+                self.listener = listener;
+                if self.listener.is_session {
+                    self.sync_channels().await?;
+                }
+                self.must_report_missed = true;
+            }
+            Some(_) => start_login(&mut self.login_task, &self.server),
+        }
+        Ok(())
+    }
+
     /// Spawns a query for a watched session that has ended.
     fn start_poll(&mut self) {
         let server = self.server.clone();
@@ -187,6 +217,11 @@ impl PostgresSubscription {
             Ok(ended_session.map(|session| session.to_string().into()))
         });
     }
+}
+
+fn start_login(login_task: &mut JoinSet<Result<Listener, Fault>>, server: &Arc<Server>) {
+    let server = server.clone();
+    login_task.spawn(async move { server.listen().await });
 }
 
 impl Subscription for PostgresSubscription {
@@ -234,6 +269,7 @@ impl Subscription for PostgresSubscription {
     }
 
     async fn check(&mut self) -> Result<(), DriverError> {
+        self.follow_login().await?;
         let rows = self.listener.connection.query(&self.server.statements.check, &[]).await?;
         let usage: f64 = rows.first().map_or(Ok(0.0), |row| row.try_get(0)).map_err(Fault::from)?;
         let may_have_missed = self.may_miss_changes();

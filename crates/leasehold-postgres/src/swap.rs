@@ -66,7 +66,11 @@ impl PostgresDriver {
             value: value.clone(),
             stamp: random(),
             ttl: swap.ttl.map(|ttl| ttl.as_secs_f64()),
-            session: if swap.ephemeral { Some(self.session.wait_for_key().await?) } else { None },
+            session: if swap.ephemeral {
+                Some(self.session.wait_for_key(swap.ttl.unwrap_or_default()).await?)
+            } else {
+                None
+            },
             keeps_attachment: swap.attachment == Attachment::Keep,
             channel: channel::for_group(swap.key.collection, &swap.key.group),
             expected: expected_state(&swap.condition)?,
@@ -104,7 +108,7 @@ impl PostgresDriver {
             BatchOutcome::NotExecuted => {}
         }
         // The batch skipped the write or was rolled back, probably because of a lock, so wait for the row.
-        self.put_alone(swap, &put, Some(self.pool.reserve_for_locked())).await
+        self.put_alone(swap, &put, Some(self.pool.reserve_for_locked().await)).await
     }
 
     /// Returns the result of a batched write, and notifies listeners if it succeeded. Returns `None` if the
@@ -134,7 +138,9 @@ impl PostgresDriver {
             return Ok(Some(Swapped::Done(version)));
         }
 
-        if answer.earlier_error.is_some() {
+        // An entry that seems to have vanished may be hidden by row security, which only a read reports.
+        let seems_gone = row.is_none() && put.expected.is_some();
+        if seems_gone || answer.earlier_error.is_some() {
             return self.finish_unapplied_put(swap, put, answer.earlier_error).await;
         }
 

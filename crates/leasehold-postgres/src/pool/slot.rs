@@ -2,7 +2,7 @@
 //!
 //! A slow server and a dead connection look alike. So a *doubted* connection, whose answer is late, is kept
 //! while the next one logs in, and is used again if it answers meanwhile. Once the login succeeds, the new
-//! connection replaces it.
+//! connection replaces it. If the login fails, the old connection gets a last chance to answer.
 
 use crate::{
     connection::{Backend, Connection},
@@ -31,8 +31,10 @@ const MIN_RECONNECT_DELAY: Duration = Duration::from_millis(10);
 const MAX_RECONNECT_DELAY: Duration = Duration::from_millis(500);
 /// How often a replaced connection is checked for the end of its last request.
 const DRAIN_POLL_INTERVAL: Duration = Duration::from_millis(50);
+/// How long a late connection that cannot be replaced gets to answer a ping. The next login waits for that.
+const PING_TIMEOUT: Duration = Duration::from_secs(1);
 
-type ConnectResult = Result<Arc<Connection>, DriverError>;
+pub(crate) type ConnectResult = Result<Arc<Connection>, DriverError>;
 /// An attempt to connect, and its result. It continues even if no caller waits for it.
 type Connecting = Shared<BoxFuture<'static, ConnectResult>>;
 
@@ -58,6 +60,10 @@ struct State {
     /// The delay before the next login, if the last one has failed.
     reconnect_delay: Option<Duration>,
     backoff: Backoff,
+    /// The first failure of a login since the last success, until it is logged.
+    unreported_failure: Option<DriverError>,
+    /// Whether the last connection was late when it was closed.
+    was_late: bool,
     /// The server process of a closed connection that did not answer. The next connection terminates that
     /// process.
     stale_backend: Option<Backend>,
@@ -66,8 +72,15 @@ struct State {
 impl Slot {
     pub(super) fn new() -> Self {
         let backoff = link::backoff(MIN_RECONNECT_DELAY, MAX_RECONNECT_DELAY);
-        let state =
-            State { connection: None, login: None, reconnect_delay: None, backoff, stale_backend: None };
+        let state = State {
+            connection: None,
+            login: None,
+            reconnect_delay: None,
+            backoff,
+            unreported_failure: None,
+            was_late: false,
+            stale_backend: None,
+        };
         Self { state: Arc::new(state.into()), blocking: BlockingGuard::default() }
     }
 
@@ -90,6 +103,17 @@ impl Slot {
     /// Whether the slot has a usable connection. A doubted one does not count.
     pub(super) fn is_open(&self) -> bool {
         self.current().is_some_and(|connection| connection.is_usable())
+    }
+
+    /// Whether the slot has no connection, and its last login has failed. Silence does not count, because the
+    /// other connections to that server are then likely to be dead too.
+    pub(super) fn is_refused(&self) -> bool {
+        let state = lock(&self.state);
+        state.connection.is_none() && state.reconnect_delay.is_some() && !state.was_late
+    }
+
+    pub(super) fn take_unreported_failure(&self) -> Option<DriverError> {
+        lock(&self.state).unreported_failure.take()
     }
 
     pub(super) fn pending_requests(&self) -> usize {
@@ -138,9 +162,9 @@ impl State {
     /// Drops the connection. If it has timed out, its server process may linger, and is recorded for
     /// termination.
     fn close(&mut self) {
-        if let Some(connection) = self.connection.take()
-            && connection.has_timed_out()
-        {
+        let Some(connection) = self.connection.take() else { return };
+        self.was_late = connection.is_late();
+        if connection.has_timed_out() {
             self.stale_backend = Some(connection.backend());
         }
     }
@@ -166,8 +190,19 @@ async fn replace_connection(
     if let Some(reconnect_delay) = reconnect_delay {
         sleep(reconnect_delay).await;
     }
-    let result = server.connect(None).await.map_err(DriverError::from);
+    let result = server.connect().await.map_err(DriverError::from);
     let Some(slot) = slot.upgrade() else { return result };
+
+    if result.is_err() {
+        let old_connection = lock(&slot).connection.clone();
+        if let Some(old_connection) = old_connection
+            && old_connection.is_late()
+            && old_connection.may_answer()
+            && old_connection.pending_requests() == 0
+        {
+            old_connection.ping(PING_TIMEOUT).await;
+        }
+    }
 
     // This also runs after a failed login, because the old connection may occupy the last session that the
     // server allows.
@@ -184,12 +219,23 @@ async fn replace_connection(
     match &result {
         Ok(connection) => {
             state.reconnect_delay = None;
+            state.unreported_failure = None;
             state.backoff.reset();
             if let Some(old_connection) = state.connection.replace(connection.clone()) {
                 server.runtime.spawn(drain(old_connection, Arc::downgrade(&slot), server.clone()));
             }
         }
-        Err(_) => state.reconnect_delay = Some(state.backoff.next_delay()),
+        Err(error) => {
+            if state.reconnect_delay.is_none() {
+                state.unreported_failure = Some(error.clone());
+            }
+            state.reconnect_delay = Some(state.backoff.next_delay());
+            if let Some(old_connection) = &state.connection
+                && old_connection.is_usable()
+            {
+                return Ok(old_connection.clone());
+            }
+        }
     }
     result
 }

@@ -23,6 +23,17 @@ pub(crate) async fn open_impatient(address: &str) -> PostgresStore {
     retry(async || PostgresStore::open(&address).await).await
 }
 
+/// Changes leases until that happens on another connection than their renewal. The pool grows in the background.
+pub(crate) async fn open_write_connection(server: &PostgresServer, store: &PostgresStore) {
+    let mut session = server.session();
+    eventually("changes have their own connection", async || {
+        round(store, "before").await;
+        session.sql("SELECT count(*) FROM pg_stat_activity WHERE query LIKE 'WITH free%'").await != "0"
+    })
+    .await;
+    session.close().await;
+}
+
 /// Has the server note, with each change, what the session that makes it has prepared, and how it is set.
 pub(crate) fn note_sessions(server: &PostgresServer) {
     server.sql(

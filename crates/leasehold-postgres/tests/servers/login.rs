@@ -1,7 +1,7 @@
 //! Who comes, by which way, and how the other side is known.
 
 use crate::common::{
-    TTL, eventually, keep, note_sessions, open, prepared, release, round, server, set, win, with,
+    TTL, eventually, keep, note_sessions, open, prepared, release, round, server, set, win, with, within,
 };
 use futures_util::FutureExt;
 use leasehold_core::{LeaseStore, Renew, Renewal, StoreErrorKind};
@@ -163,6 +163,19 @@ async fn a_release_does_not_wait_for_a_slow_login() {
 }
 
 #[tokio::test]
+async fn a_login_that_met_an_outage_does_not_hold_up_the_next() {
+    let server = server(Postgres::new()).await;
+    let proxy = Proxy::start(server.addr()).await.unwrap();
+    proxy.blackhole(Direction::Up);
+    let address = with(&server.url_at(proxy.addr()), "connect_timeout=60");
+    let (opened, ()) = tokio::join!(within(PostgresStore::open(&address)), async {
+        eventually("the login is lost", async || proxy.swallowed() > 0).await;
+        proxy.heal();
+    });
+    opened.unwrap();
+}
+
+#[tokio::test]
 async fn a_login_that_is_too_slow_names_its_limit() {
     let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let address = format!("postgres://app@{}/app?connect_timeout=2", silent.local_addr().unwrap());
@@ -202,14 +215,18 @@ async fn a_failed_login_that_nobody_waited_for_fails_no_later_request() {
     let proxy = Proxy::start(server.addr()).await.unwrap();
     let store = open(&server.url_at(proxy.addr())).await;
     let granted = win(&store, "job").await;
-    // From now on, changes need a second connection.
-    keep(&store, &granted.claim).await;
+    // Without a connection, a request has to wait for a login.
+    proxy.refuse();
+    proxy.reset();
+    eventually("the connection is gone", async || store.inspect(&granted.claim.name).await.is_err()).await;
     let metrics = tokio::runtime::Handle::current().metrics();
     let tasks = metrics.num_alive_tasks();
-    proxy.refuse();
+    let logins = proxy.connections();
     assert!(release(&store, &granted.claim).now_or_never().is_none());
-    eventually("the login has failed", async || proxy.broken() > 0 && metrics.num_alive_tasks() <= tasks)
-        .await;
+    eventually("the login has failed", async || {
+        proxy.connections() > logins && metrics.num_alive_tasks() <= tasks
+    })
+    .await;
     proxy.heal();
     release(&store, &granted.claim).await;
 }

@@ -7,7 +7,7 @@ mod batches;
 mod common;
 mod compat;
 mod conformance;
-
+mod full;
 mod layout;
 mod login;
 mod notifications;

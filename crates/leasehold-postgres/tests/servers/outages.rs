@@ -1,6 +1,6 @@
 //! What every store must outlive.
 
-use crate::common::{eventually, keep, lease, open, retry, round, server, win};
+use crate::common::{keep, lease, open, open_write_connection, retry, round, server, win};
 use leasehold_core::{Acquire, Claim, LeaseStore};
 use leasehold_postgres::PostgresStore;
 use leasehold_testkit::{
@@ -55,13 +55,7 @@ async fn with_two_connections(server: &PostgresServer, proxy: &Proxy) -> (Postgr
     let store = by_way_of(server, proxy.addr()).await;
     let claim = win(&store, "held").await.claim;
     keep(&store, &claim).await;
-    let mut session = server.session();
-    eventually("changes have their own connection", async || {
-        round(&store, "before").await;
-        session.sql("SELECT count(*) FROM pg_stat_activity WHERE application_name = 'leasehold'").await != "1"
-    })
-    .await;
-    session.close().await;
+    open_write_connection(server, &store).await;
     (store, claim)
 }
 

@@ -3,7 +3,7 @@
 //! The store and the proxy share one thread. So requests that are sent together arrive as one chunk, which the proxy counts as one
 //! command, and no task runs between an answer and the count.
 
-use crate::common::{fresh, lease, open, release, round, until, win};
+use crate::common::{fresh, lease, open, open_write_connection, release, round, until, win};
 use leasehold_core::{LeaseStore, Scope};
 use leasehold_testkit::{
     Proxy,
@@ -26,6 +26,7 @@ async fn a_grant_does_not_wait_for_its_notification(server: &PostgresServer) {
     let proxy = Proxy::start(server.addr()).await.unwrap();
     let store = open(&server.url_at(proxy.addr())).await;
     round(&store, "job").await;
+    open_write_connection(server, &store).await;
     let watcher = open(&server.url()).await;
     let mut watch = watcher.watch(Scope::Names(vec![lease("job")])).await.unwrap();
     let before = proxy.commands();
@@ -41,6 +42,7 @@ async fn a_short_hold_needs_no_further_connection(server: &PostgresServer) {
     let store = open(&server.url_at(proxy.addr())).await;
     // After a renewal, changes have a connection of their own.
     round(&store, "job").await;
+    open_write_connection(server, &store).await;
     let watcher = open(&server.url()).await;
     let mut watch = watcher.watch(Scope::Names(vec![lease("job")])).await.unwrap();
     let before = proxy.connections();
@@ -65,9 +67,5 @@ async fn a_turn_in_a_line_costs_nine_requests(server: &PostgresServer) {
 async fn the_opening_checks_take_two_round_trips(server: &PostgresServer) {
     let proxy = Proxy::start(server.addr()).await.unwrap();
     let _store = open(&server.url_at(proxy.addr())).await;
-    assert_eq!(
-        proxy.commands(),
-        4 + 2,
-        "TLS, the login, the check for a primary and the greeting come first"
-    );
+    assert_eq!(proxy.commands(), 3 + 2, "TLS, the login and the greeting come first");
 }

@@ -1,8 +1,8 @@
 //! What others forget, or what never comes: a transaction, a standby. It keeps back what it concerns, and nothing else.
 
 use crate::common::{
-    TTL, client, eventually, fresh, keep, open, open_impatient, release, renew, request, retry_acquire,
-    round, server, set, unknown, win, with,
+    TTL, client, eventually, fresh, keep, open, open_impatient, open_write_connection, release, renew,
+    request, retry_acquire, round, server, set, unknown, win, with,
 };
 use leasehold_core::{
     Acquire, Claim, FenceChecks, LeaseStore, Renew, Renewal, ResourceName, Scope, StoreErrorKind,
@@ -53,14 +53,7 @@ async fn a_forgotten_transaction_holds_back_one_lease_and_no_other(server: &Post
 
 async fn a_change_that_waits_for_a_lock_holds_back_no_other_request(server: &PostgresServer) {
     let store = open(&server.url()).await;
-    // Until its second connection has logged in, a store also sends changes on the connection of the renewals.
-    let mut session = server.session();
-    eventually("changes have their own connection", async || {
-        round(&store, "before").await;
-        session.sql("SELECT count(*) FROM pg_stat_activity WHERE query LIKE 'WITH free%'").await != "0"
-    })
-    .await;
-    session.close().await;
+    open_write_connection(server, &store).await;
     let stuck = win(&store, "stuck").await.claim;
     // The wait for a locked row would end after a second. This one lasts until the test ends it.
     let blocker = client(server).await;
