@@ -4,6 +4,7 @@
 //! Instead of checking, `--migrate` creates or upgrades the tables, and `--print-sql` prints the SQL for
 //! that.
 
+mod acquisition;
 mod entities;
 #[cfg(feature = "postgres")]
 mod layout;
@@ -101,7 +102,7 @@ pub(super) async fn doctor(doctor: Doctor, common: Common) -> Result<Exit, Exit>
     Ok(say::answer(&output, exit))
 }
 
-/// Opens or creates the store, checks its settings, and measures its latency. Once the session is open,
+/// Opens or creates the store, checks its settings, measures its latency, and tries a lease. Once the session is open,
 /// failed requests become part of the report instead of an `Err`.
 async fn check_store(doctor: &Doctor, common: Common) -> Result<Report, Exit> {
     let session = Session::open_or_create(common).await?;
@@ -111,9 +112,12 @@ async fn check_store(doctor: &Doctor, common: Common) -> Result<Report, Exit> {
         findings.extend(layout::check_old_snapshots(&session.url, "renewals and contended leases").await);
     }
     let measurements = measure::measure(&session, doctor.length).await;
-    let exit = match (&measurements, &diagnosis) {
-        (Err(exit), _) | (_, Err(exit)) => *exit,
-        (Ok(_), Ok(_)) => Exit::Done,
+    // A store that takes no write would only repeat its error.
+    let acquisition =
+        if measurements.is_ok() { acquisition::try_acquisition(&session).await } else { Ok(()) };
+    let exit = match (&measurements, &diagnosis, &acquisition) {
+        (Err(exit), _, _) | (_, Err(exit), _) | (_, _, Err(exit)) => *exit,
+        (Ok(_), Ok(_), Ok(())) => Exit::Done,
     };
 
     let failure_finding = |code, what: &str| Finding {
@@ -126,6 +130,10 @@ async fn check_store(doctor: &Doctor, common: Common) -> Result<Report, Exit> {
     if measurements.is_err() {
         findings
             .push(failure_finding("not-measured", "Round trips were not measured, and no ttl is advised"));
+    }
+    if acquisition.is_err() {
+        let finding = failure_finding("not-acquired", "A trial lease could not be acquired and released");
+        findings.push(Finding { severity: Severity::Danger, ..finding });
     }
     findings.sort_by_key(|finding| std::cmp::Reverse(finding.severity));
 

@@ -26,3 +26,16 @@ fn a_server_without_persistence_is_reported_once_by_holders_and_by_doctor() {
         assert_eq!((code, &*err), (0, ""), "{question:?}");
     }
 }
+
+/// Several hosted services lack `WAIT`, which only a grant uses.
+#[test]
+#[ignore = "needs Redis"]
+fn doctor_fails_on_an_address_where_no_lease_can_be_had() {
+    let server = block_on(Redis::new().config("rename-command", "WAIT ''").start()).unwrap();
+    let (code, out, err) = output(&mut on(&format!("{}?wait=1", server.url()), &["doctor", "--for=1ms"]));
+    assert!(
+        code == 69 && out.contains("not-acquired") && err.contains("unknown command"),
+        "{code} {out} {err}"
+    );
+    assert_eq!(output(&mut on(&server.url(), &["status"])).1, "");
+}
