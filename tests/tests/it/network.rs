@@ -1,6 +1,7 @@
 //! Replicas and servers on the hosts of a [`lab`](leasehold_testkit::lab), under partitions and power losses. All these tests are
 //! extended ones.
 
+mod chaos;
 mod redis;
 
 use leasehold_testkit::lab::Lab;
