@@ -1,6 +1,7 @@
 //! Replicas and servers on the hosts of a [`lab`](leasehold_testkit::lab), under partitions and power losses. All these tests are
 //! extended ones.
 
+mod postgres;
 mod redis;
 
 use leasehold_testkit::lab::Lab;
@@ -11,6 +12,21 @@ use std::{collections::BTreeMap, time::Duration};
 fn candidate(lab: &Lab, host: &str, site: &Site, ttl: Duration) -> Replica {
     let casting = site.replica(host).on_host(lab, host).with_default_timeouts();
     casting.ttl(ttl).writing_every(Duration::from_millis(100)).elect()
+}
+
+fn has_lost(replica: &Replica) -> bool {
+    replica.count(|what| matches!(what, What::Lost { .. })) > 0
+}
+
+/// Waits until the leader has worked for `time` longer, or has lost its lease. Returns whether it has kept it.
+fn keeps_its_lease(leader: &Replica, since: u64, time: Duration) -> bool {
+    let until = since + u64::try_from(time.as_nanos()).unwrap();
+    leader.heard("a loss, or further work", |said| match said.what {
+        What::Trusted { to, .. } => to > until,
+        What::Lost { .. } => true,
+        _ => false,
+    });
+    !has_lost(leader)
 }
 
 /// The time from the first to the last check that a term has passed, in nanoseconds of the boot clock.

@@ -8,3 +8,4 @@ mod pooled;
 mod real_deadline;
 mod session;
 mod support;
+mod vanished;

@@ -12,6 +12,7 @@ use leasehold_testkit::{
     faults::Direction,
     postgres::{Postgres, PostgresServer, framing},
 };
+use std::time::Duration;
 
 fn with_session(name: &str, by: &str) -> AcquireRequest {
     AcquireRequest { crash_witness: true, ..request(name, by) }
@@ -29,6 +30,7 @@ async fn every_case_holds() {
         a_session_that_was_ended_is_connected_again_and_the_lease_renewed(fresh(&server).await),
         a_new_session_takes_over_the_lock_of_an_old_one_that_lives_on(fresh(&server).await),
         a_request_with_a_session_that_the_server_does_not_see_is_refused(fresh(&server).await),
+        the_limit_of_the_session_is_raised_before_a_longer_lease_is_granted(fresh(&server).await),
     );
 }
 
@@ -129,4 +131,16 @@ async fn a_request_with_a_session_that_the_server_does_not_see_is_refused(server
     .await;
     let answer = other.acquire(&request("job", "b")).await;
     assert!(matches!(answer, Acquire::Held(_)), "its session is seen: {answer:?}");
+}
+
+/// The first attempt to raise it is cut, so the grant has to wait for the next session.
+async fn the_limit_of_the_session_is_raised_before_a_longer_lease_is_granted(server: &PostgresServer) {
+    let proxy = Proxy::framed(server.addr(), framing()).await.unwrap();
+    let store = open(&server.url_at(proxy.addr())).await;
+    won(store.acquire(&with_session("short", "a")).await);
+    proxy.cut_after(1, "tcp_user_timeout = '3605s'");
+    won(store
+        .acquire(&AcquireRequest { ttl: Duration::from_secs(3_600), ..with_session("long", "a") })
+        .await);
+    assert_eq!(proxy.broken(), 1);
 }

@@ -1,6 +1,6 @@
 //! [`Lab`]: the hosts, the router between them, and their faults.
 
-use super::sandbox::{DIR, HOSTS_FILE, append_command, run};
+use super::sandbox::{DIR, HOSTS_FILE, append_command, run, use_name_server};
 use crate::{needs, process::Process, server::User, steps::blocking_eventually};
 use leasehold_core::sync::lock;
 use rustix::process::{Pid, Signal, kill_process};
@@ -8,7 +8,7 @@ use std::{
     collections::BTreeMap,
     fs,
     io::Write,
-    net::Ipv4Addr,
+    net::{Ipv4Addr, UdpSocket},
     os::unix::process::CommandExt,
     path::{Path, PathBuf},
     process::{Command, Stdio},
@@ -22,6 +22,7 @@ use std::{
 pub const ROUTER: Ipv4Addr = Ipv4Addr::new(192, 0, 2, 1);
 /// How far the address of the first host is above the router's.
 const FIRST_HOST_OFFSET: u32 = 9;
+const DNS_PORT: u16 = 53;
 /// How many lines of each server's log a failed test prints.
 const REPORTED_LINES: usize = 25;
 
@@ -103,6 +104,14 @@ impl Lab {
         let text: String = names.iter().map(|(name, ip)| format!("{ip:<15} {name}\n")).collect();
         let mut file = fs::File::options().write(true).open(HOSTS_FILE).expect("the lab's names");
         file.write_all(text.as_bytes()).expect("room for the lab's names");
+    }
+
+    /// Makes the lookup of any name that the lab does not know hang for 30 s, while the result is kept.
+    #[must_use]
+    pub fn add_silent_name_server(&self) -> UdpSocket {
+        let socket = UdpSocket::bind((ROUTER, DNS_PORT)).expect("a port of the lab's own network");
+        use_name_server(ROUTER);
+        socket
     }
 
     /// Returns a command that runs `command` on a host, with its arguments, environment and directory.

@@ -7,6 +7,7 @@ use crate::{
 };
 use std::{
     fs,
+    net::Ipv4Addr,
     os::unix::process::CommandExt,
     process::{Command, Stdio},
     time::Duration,
@@ -16,6 +17,8 @@ use std::{
 pub(super) const DIR: &str = "/run/lab";
 /// The file from which all hosts of the lab resolve names.
 pub(super) const HOSTS_FILE: &str = "/run/lab/hosts";
+/// The file that tells the lab's resolver where to look.
+const SOURCES_FILE: &str = "/run/lab/nsswitch.conf";
 /// The options of `unshare`. The end of the first process in a PID namespace kills all others.
 const NAMESPACES: [&str; 6] = ["--net", "--mount", "--ipc", "--pid", "--mount-proc", "--kill-child"];
 /// The lab cannot reach the proxies that these variables name.
@@ -54,16 +57,29 @@ pub(super) fn run_inside(test: &str) {
 /// Gives the sandbox its own `/run` for the namespaces of the hosts, its own shared memory, and its own
 /// names.
 pub(super) fn mount_private_files() {
-    let mount = |args: &[&str]| run(Command::new(needs::system_program("mount", "mount")).args(args));
     mount(&["-t", "tmpfs", "lab", "/run"]);
     mount(&["-t", "tmpfs", "lab", "/dev/shm"]);
     fs::create_dir(DIR).expect("the lab's folder");
 
-    let resolver_file = format!("{DIR}/nsswitch.conf");
-    fs::write(&resolver_file, "hosts: files\n").expect("a file in the lab's folder");
+    fs::write(SOURCES_FILE, "hosts: files\n").expect("a file in the lab's folder");
     fs::write(HOSTS_FILE, "").expect("a file in the lab's folder");
-    mount(&["--bind", &resolver_file, "/etc/nsswitch.conf"]);
+    mount(&["--bind", SOURCES_FILE, "/etc/nsswitch.conf"]);
     mount(&["--bind", HOSTS_FILE, "/etc/hosts"]);
+}
+
+/// Makes the resolver ask `server` for names that [`HOSTS_FILE`] lacks, and wait 30 s for its answer.
+pub(super) fn use_name_server(server: Ipv4Addr) {
+    // With systemd's resolver, `/etc/resolv.conf` is a link into `/run`, which is empty here.
+    fs::create_dir_all("/run/systemd/resolve").expect("a folder in the lab's `/run`");
+    let file = "/run/systemd/resolve/stub-resolv.conf";
+    let settings = format!("nameserver {server}\noptions timeout:30 attempts:1\n");
+    fs::write(file, settings).expect("a file in the lab's `/run`");
+    mount(&["--bind", file, "/etc/resolv.conf"]);
+    fs::write(SOURCES_FILE, "hosts: files dns\n").expect("a file in the lab's folder");
+}
+
+fn mount(args: &[&str]) {
+    run(Command::new(needs::system_program("mount", "mount")).args(args));
 }
 
 /// Makes `wrapper` run `command`, with its arguments, its environment and its directory.

@@ -1,12 +1,12 @@
 //! Redis behind sentinels, and as a Cluster.
 
-use super::{assert_terms_follow_each_other, candidate, work_of};
+use super::{assert_terms_follow_each_other, candidate, keeps_its_lease, work_of};
 use crate::REPLICA;
 use leasehold_testkit::{
     lab::{self, Lab, RedisCluster, Sentinels},
     steps::blocking_eventually,
 };
-use leasehold_tests::{History, Replica, Site, What};
+use leasehold_tests::{History, Site};
 use std::time::Duration;
 
 const SERVERS: [&str; 3] = ["r1", "r2", "r3"];
@@ -14,21 +14,6 @@ const SENTINELS: [&str; 3] = ["s1", "s2", "s3"];
 const TTL: Duration = Duration::from_secs(10);
 /// A failover takes 4 to 6 s, which is well within half of this ttl.
 const FAILOVER_TTL: Duration = Duration::from_secs(18);
-
-fn has_lost(replica: &Replica) -> bool {
-    replica.count(|what| matches!(what, What::Lost { .. })) > 0
-}
-
-/// Waits until the leader has worked for `time` longer, or has lost its lease. Returns whether it has kept it.
-fn keeps_its_lease(leader: &Replica, since: u64, time: Duration) -> bool {
-    let until = since + u64::try_from(time.as_nanos()).unwrap();
-    leader.heard("a loss, or further work", |said| match said.what {
-        What::Trusted { to, .. } => to > until,
-        What::Lost { .. } => true,
-        _ => false,
-    });
-    !has_lost(leader)
-}
 
 /// Cuts the leader off together with `zone`, and checks that its work ends before that of its successor begins.
 fn a_cut_off_zone_has_no_leader(lab: &Lab, url: String, zone: &[&str]) {
