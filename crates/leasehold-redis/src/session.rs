@@ -169,6 +169,9 @@ struct Subscriber {
     connection: PubSub,
     /// The server's address, if it came from the sentinels or the Cluster.
     server: Option<Host>,
+    /// Whether a ping has timed out. The connection stays open until another has subscribed, because
+    /// the server may only be slow, and would take its end for a crash.
+    is_doubted: bool,
 }
 
 /// One connection to each primary.
@@ -178,7 +181,7 @@ struct Connections {
 }
 
 impl Connections {
-    /// Subscribes at each primary that has no connection, or at all of them with `replace_all`. A failure at
+    /// Subscribes at each primary whose connection is missing or doubted, or at all of them with `replace_all`. A failure at
     /// one server does not affect the others.
     async fn connect(
         &mut self,
@@ -187,7 +190,7 @@ impl Connections {
         replace_all: bool,
     ) -> Result<(), DriverError> {
         let PrimaryList { nodes, is_complete } = list_primaries(client).await?;
-        let targets = nodes.iter().filter(|node| replace_all || !self.by_node.contains_key(*node));
+        let targets = nodes.iter().filter(|node| replace_all || !self.is_subscribed_at(node));
         let attempts = join_all(targets.map(async |node| {
             let (mut connection, server) = match node {
                 Some(node) => {
@@ -196,7 +199,7 @@ impl Connections {
                 None => client.listen().await?,
             };
             answer_of(client, server.as_ref(), connection.subscribe(channel)).await?;
-            Ok((node.clone(), Subscriber { connection, server }))
+            Ok((node.clone(), Subscriber { connection, server, is_doubted: false }))
         }));
 
         let mut result = Ok(());
@@ -218,13 +221,21 @@ impl Connections {
         result
     }
 
-    /// Pings the connections, and removes those that fail or whose server the sentinels have replaced.
-    /// Returns `true` if none was removed and, in a Cluster, each primary has a connection.
+    fn is_subscribed_at(&self, node: &Node) -> bool {
+        self.by_node.get(node).is_some_and(|subscriber| !subscriber.is_doubted)
+    }
+
+    /// Pings the connections, doubts those that are silent, and removes those that fail or whose server has
+    /// been replaced. Returns `true` if all have answered and, in a Cluster, each primary has a connection.
     async fn check(&mut self, client: &Client) -> bool {
-        let pings = self.by_node.iter_mut().map(async |(node, Subscriber { connection, server })| {
+        // A further ping on a doubted connection would only hold up its replacement.
+        let trusted = self.by_node.iter_mut().filter(|(_, subscriber)| !subscriber.is_doubted);
+        let pings = trusted.map(async |(node, Subscriber { connection, server, is_doubted })| {
             let answer = answer_of(client, server.as_ref(), connection.ping::<Value>()).await;
-            let is_healthy = answer.is_ok() && !client.is_replaced(server.as_ref()).await;
-            if is_healthy { None } else { Some(node.clone()) }
+            *is_doubted =
+                answer.as_ref().is_err_and(|error| matches!(error.kind(), StoreErrorKind::TimedOut(_)));
+            let is_lost = (answer.is_err() && !*is_doubted) || client.is_replaced(server.as_ref()).await;
+            if is_lost { Some(node.clone()) } else { None }
         });
         let lost_nodes: Vec<_> = join_all(pings).await.into_iter().flatten().collect();
         for node in &lost_nodes {
@@ -235,7 +246,8 @@ impl Connections {
             || list_primaries(client)
                 .await
                 .is_ok_and(|primaries| primaries.nodes.iter().all(|node| self.by_node.contains_key(node)));
-        lost_nodes.is_empty() && covers_all_primaries
+        let is_any_doubted = self.by_node.values().any(|subscriber| subscriber.is_doubted);
+        lost_nodes.is_empty() && !is_any_doubted && covers_all_primaries
     }
 
     /// Waits until one of the connections ends, and removes it. If there is none, waits forever.

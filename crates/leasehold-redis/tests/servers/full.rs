@@ -1,9 +1,10 @@
 //! The server, or a proxy that drains, accepts no further connection, and serves those that are open.
 
 use crate::common::{
-    PAST_LIMIT, behind_a_proxy, drive_until, eventually, lease, numbered, open, round, skip, win, win_all,
+    PAST_LIMIT, behind_a_proxy, drive_until, eventually, lease, numbered, open, renew, round, skip, win,
+    win_all, with_session, won,
 };
-use leasehold_core::LeaseStore;
+use leasehold_core::{LeaseStore, Renew};
 use leasehold_redis::RedisStore;
 use leasehold_testkit::{
     faults::{Direction, Framing, Proxy},
@@ -51,4 +52,22 @@ async fn a_connection_on_which_a_request_has_timed_out_is_used_again() {
     proxy.heal();
     proxy.refuse();
     eventually("the open connection serves", async || store.inspect(&name).await.is_ok()).await;
+}
+
+#[tokio::test]
+async fn a_session_whose_check_is_late_keeps_its_connection() {
+    let (_server, proxy, store) = behind_a_proxy(Framing::Resp).await;
+    let claim = won(store.acquire(&with_session("job")).await).claim;
+    proxy.refuse();
+    proxy.hold(Direction::Down);
+    let sent = proxy.commands();
+    eventually("the session is checked", async || proxy.commands() > sent).await;
+    let made = proxy.connections();
+    skip(PAST_LIMIT).await;
+    eventually("another connection is tried", async || proxy.connections() > made).await;
+
+    proxy.heal();
+    proxy.refuse();
+    let answer = renew(&store, &claim).await;
+    assert!(matches!(answer, Renew::Renewed { .. }), "{answer:?}");
 }
