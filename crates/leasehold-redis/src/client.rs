@@ -488,12 +488,21 @@ impl Client {
     }
 
     async fn open_shared_connection(&self, is_first: bool) -> Result<Connection, DriverError> {
-        let connection = if self.has_sentinels() {
-            self.dial_via_sentinels(|| self.find_primary(self.config().limits.response())).await?
-        } else {
-            self.inner.servers.connect_shared(is_first).await?
-        };
-        self.verify_connection(connection).await
+        if self.has_sentinels() {
+            return self.connect_via_sentinels(self.config().limits.response()).await;
+        }
+        self.verify_connection(self.inner.servers.connect_shared(is_first).await?).await
+    }
+
+    /// Opens and verifies a connection to the primary that the sentinels name.
+    async fn connect_via_sentinels(&self, response_timeout: Duration) -> Result<Connection, DriverError> {
+        let connection = self.dial_via_sentinels(|| self.find_primary(response_timeout)).await?;
+        let host = connection.sentinel_host().cloned();
+        let verifying = Box::pin(self.verify_connection(connection));
+        tokio::select! {
+            result = verifying => result,
+            () = self.until_sentinels_replace(host.as_ref()) => Err(failover_error().with_unknown(false)),
+        }
     }
 
     /// Names the connection, and reads the server's time, which fencing tokens need. This also verifies the

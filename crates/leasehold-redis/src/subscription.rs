@@ -54,7 +54,7 @@ impl RedisSubscription {
         let session_polls = Polls::new(client.clone(), session.clone());
         let mut subscription = Self {
             client: client.clone(),
-            server,
+            server: server.clone(),
             sink,
             stream,
             events: VecDeque::new(),
@@ -64,7 +64,10 @@ impl RedisSubscription {
         };
 
         let echo = client.names().echo_channel(session);
-        match subscription.subscribe(std::slice::from_ref(&echo)).await {
+        let result = client
+            .unless_replaced(server.as_ref(), subscription.subscribe(std::slice::from_ref(&echo)))
+            .await;
+        match result {
             Ok(()) => subscription.echo_channel = Some(echo),
             Err(error) if error.is_unknown() => return Err(error),
             Err(error) => {

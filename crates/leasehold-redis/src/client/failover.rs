@@ -53,7 +53,8 @@ impl Client {
         }
     }
 
-    async fn until_sentinels_replace(&self, server: Option<&Host>) {
+    /// Waits until the sentinels have replaced `server`, or for ever if they have not named it.
+    pub(super) async fn until_sentinels_replace(&self, server: Option<&Host>) {
         let Some(server) = server else { return pending().await };
         loop {
             sleep(POLL_INTERVAL).await;

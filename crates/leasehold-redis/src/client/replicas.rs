@@ -138,12 +138,10 @@ impl Client {
     /// Opens a connection whose response timeout allows for the time that `WAIT` may block.
     async fn open_wait_connection(&self, wait: Wait) -> Result<Connection, DriverError> {
         let response_timeout = self.config().limits.response() + wait.timeout;
-        let connection = if self.has_sentinels() {
-            self.dial_via_sentinels(|| self.find_primary(response_timeout)).await?
-        } else {
-            self.inner.servers.connect(response_timeout).await?
-        };
-        self.verify_connection(connection).await
+        if self.has_sentinels() {
+            return self.connect_via_sentinels(response_timeout).await;
+        }
+        self.verify_connection(self.inner.servers.connect(response_timeout).await?).await
     }
 
     /// Takes an idle connection from the pool, or opens a new one. If that fails, waits for an open one.

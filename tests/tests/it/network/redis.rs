@@ -4,7 +4,7 @@ use super::{assert_terms_follow_each_other, candidate, keeps_its_lease, work_of}
 use crate::REPLICA;
 use leasehold_testkit::{
     lab::{self, Lab, RedisCluster, Sentinels},
-    steps::blocking_eventually,
+    steps::{PATIENCE, blocking_eventually, blocking_poll_within},
 };
 use leasehold_tests::{History, Site};
 use std::time::Duration;
@@ -135,10 +135,18 @@ fn extended_requests_watches_and_sessions_leave_a_primary_without_power() {
 
         lab.power_off("r1");
         let since = History::now();
-        blocking_eventually("watches and a session have moved", || {
+        let moved = blocking_poll_within(PATIENCE, || {
             let primary = sentinels.primary_named_by("r2").unwrap();
-            primary != "r1" && channels(primary, "*:echo") == 2 && channels(primary, "*:session:*") > 0
+            (primary != "r1" && channels(primary, "*:echo") == 2 && channels(primary, "*:session:*") > 0)
+                .then_some(())
         });
+        let primary = sentinels.primary_named_by("r2");
+        assert!(
+            moved.is_some(),
+            "not all have moved to {primary:?}:\n{}\n{}",
+            leader.complaints(),
+            successor.complaints()
+        );
         leader.stop();
         let waited = Duration::from_nanos(successor.acquired().at - since);
         assert!(waited < Duration::from_secs(60), "a time limit has run out: {waited:?}");
