@@ -11,7 +11,7 @@ use crate::{
     config::Config,
     epoch::{CurrentEpoch, Epoch},
     error::Failure,
-    rpc::{Authenticate, Request, Status, WATCH, Watch, WatchResponse},
+    rpc::{Authenticate, LeaseKeepAlive, Request, Status, WATCH, Watch, WatchResponse},
 };
 use futures_util::{Stream, stream};
 use leasehold_core::{
@@ -21,6 +21,7 @@ use leasehold_core::{
         link::{Credentials, LOGIN, Limits, backoff, either_ok, first_ok, is_renewal},
         or_doubt,
     },
+    sync::spawn,
 };
 use std::{
     io,
@@ -51,6 +52,8 @@ const MIN_THROTTLED_DELAY: Duration = Duration::from_millis(100);
 const MAX_THROTTLED_DELAY: Duration = Duration::from_secs(2);
 /// The round trips that a new connection takes: one for TCP, and one for TLS.
 const HANDSHAKE_ROUND_TRIPS: u32 = 2;
+/// How long the end of a keep-alive's stream is awaited after its answer.
+const STREAM_END_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The client of a cluster. It connects when needed, and again after a failure.
 pub(crate) struct Link {
@@ -513,7 +516,21 @@ async fn unary<R: Request>(channel: &Channel, message: R, token: Token) -> Resul
     client.ready().await.map_err(|error| Failure::unsent(&error))?;
     let path = PathAndQuery::from_static(R::PATH);
     let codec = ProstCodec::<R, R::Response>::default();
-    Ok(client.unary(request_with_token(message, token), path, codec).await?.into_inner())
+    if R::PATH != LeaseKeepAlive::PATH {
+        return Ok(client.unary(request_with_token(message, token), path, codec).await?.into_inner());
+    }
+
+    // A keep-alive is a stream. `etcd grpc-proxy` cancels it when its requests end, and renews the lease by
+    // itself until then. So they end with the answer, or when this future is dropped.
+    let (requests_tx, requests) = mpsc::unbounded_channel();
+    let _ = requests_tx.send(message);
+    let request = request_with_token(into_stream(requests), token);
+    let mut answers = client.streaming(request, path, codec).await?.into_inner();
+    let answer = answers.message().await?;
+    drop(requests_tx);
+    // etcd counts a cancelled stream as a failed request, so the end is awaited, but not by the caller.
+    spawn(async move { drop(timeout(STREAM_END_TIMEOUT, answers.message()).await) });
+    answer.ok_or_else(|| tonic::Status::unavailable("the keep-alive has ended without an answer").into())
 }
 
 /// Creates a gRPC client without a limit on the size of answers, because lists may exceed tonic's default.
@@ -529,7 +546,7 @@ fn request_with_token<T>(message: T, token: Token) -> tonic::Request<T> {
     request
 }
 
-fn into_stream(requests: mpsc::UnboundedReceiver<Watch>) -> impl Stream<Item = Watch> {
+fn into_stream<T>(requests: mpsc::UnboundedReceiver<T>) -> impl Stream<Item = T> {
     stream::unfold(requests, async |mut requests| Some((requests.recv().await?, requests)))
 }
 

@@ -7,6 +7,7 @@ mod common;
 mod conformance;
 mod doctor;
 mod elections;
+mod grpc_proxy;
 mod leases;
 mod outages;
 mod quota;
