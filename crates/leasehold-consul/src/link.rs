@@ -1,7 +1,8 @@
 //! Sends HTTP requests to the Consul agent.
 //!
 //! By default, an agent accepts 200 connections from one host, and the processes of a host usually share one
-//! agent. So each store limits its concurrent requests, and with them its connections.
+//! agent. So each store limits its concurrent requests, and with them its connections. Each lease is renewed
+//! by a request of its own, so on a slow agent, renewals may exceed that limit.
 
 use crate::{config::Config, error::Failure};
 use base64::{Engine, prelude::BASE64_STANDARD};
@@ -20,18 +21,26 @@ use leasehold_core::{
     driver::{
         ServerClock,
         address::Host,
-        link::{Limits, Pool, Reply},
+        link::{Limits, Pool, Reply, is_renewal},
     },
 };
 use std::{
     sync::Arc,
     time::{Duration, SystemTime},
 };
-use tokio::{sync::Semaphore, time::timeout};
+use tokio::{
+    sync::{AcquireError, Semaphore, SemaphorePermit},
+    time::{sleep, timeout},
+};
 
 /// The maximum number of concurrent calls that one set of [`Connections`] admits. Blocking queries do not
 /// count.
 const MAX_CONCURRENT_REQUESTS: usize = 8;
+/// How many further renewals may run at once. With the requests above, one is in flight for each of 64 shards.
+const MAX_EXTRA_RENEWALS: usize = 56;
+/// How long a renewal waits for a usual permit before it takes an extra one. A quick agent answers a whole
+/// batch of renewals in this time, and so gets no further connections.
+const EXTRA_RENEWAL_DELAY: Duration = Duration::from_millis(500);
 /// How long an unused connection is kept.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 /// The idle time after which TCP keepalive probes start, for example during a blocking query.
@@ -45,10 +54,13 @@ const TCP_ROUND_TRIPS: u32 = 1;
 pub(crate) struct Link {
     config: Config,
     pool: Pool<Connections>,
+    /// The permits for extra renewals. All sets of connections share them, so that an agent which stands still
+    /// does not get as many connections again with each set.
+    extra_permits: Semaphore,
     clock: ServerClock,
 }
 
-/// A set of connections, which are opened on demand. It is replaced when one of them fails or stops
+/// A set of connections, which are opened on demand. It is replaced when it keeps failing or stops
 /// responding, which also reloads the certificates.
 pub(crate) struct Connections {
     client: Client<leasehold_net::Connector, Full<Bytes>>,
@@ -79,7 +91,12 @@ impl Reply for Answer {
 
 impl Link {
     pub(crate) fn new(config: &Config) -> Self {
-        Self { config: config.clone(), pool: Pool::default(), clock: ServerClock::default() }
+        Self {
+            config: config.clone(),
+            pool: Pool::default(),
+            extra_permits: Semaphore::new(MAX_EXTRA_RENEWALS),
+            clock: ServerClock::default(),
+        }
     }
 
     pub(crate) const fn agent(&self) -> &Host {
@@ -120,8 +137,9 @@ impl Link {
 
     /// Sends a request that is not a blocking query. `target` is the path and query after `/v1/`.
     ///
-    /// This first waits for a concurrency permit. A slow `GET` is hedged on a new connection, and a throttled
-    /// request is retried with back-off. The answer updates the estimate of the agent's [time](Self::time).
+    /// This first waits for a concurrency permit. A slow `GET` is hedged on another connection, and a
+    /// throttled request is retried with back-off. The answer updates the estimate of the agent's
+    /// [time](Self::time).
     pub(crate) async fn call(&self, method: &Method, target: &str, body: Bytes) -> Result<Answer, Failure> {
         let limits = self.limits();
         let body = &body;
@@ -136,11 +154,24 @@ impl Link {
         };
 
         let connections = self.connections()?;
-        let _permit = connections.permits.acquire().await;
+        let _permit = self.permit(&connections).await;
         let retire_after = limits.renewal_patience();
         let is_repeatable = method == Method::GET;
         let answer = self.pool.send(limits, retire_after, is_repeatable, || self.new_connections(), attempt);
         Box::pin(answer).await.unwrap_or_else(|| Err(Failure::timeout(limits.request())))
+    }
+
+    /// Waits until a request may begin.
+    async fn permit<'a>(&'a self, connections: &'a Connections) -> Result<SemaphorePermit<'a>, AcquireError> {
+        let extra_permit = async {
+            sleep(EXTRA_RENEWAL_DELAY.min(self.limits().renewal_patience())).await;
+            self.extra_permits.acquire().await
+        };
+        tokio::select! {
+            biased;
+            permit = connections.permits.acquire() => permit,
+            permit = extra_permit, if is_renewal() => permit,
+        }
     }
 
     /// Sends a blocking query, which the agent holds for up to `max_wait` until something changes. If no
@@ -226,7 +257,7 @@ impl Connections {
         let client = Client::builder(TokioExecutor::new())
             .pool_timer(TokioTimer::new())
             .pool_idle_timeout(IDLE_TIMEOUT)
-            .pool_max_idle_per_host(MAX_CONCURRENT_REQUESTS)
+            .pool_max_idle_per_host(MAX_CONCURRENT_REQUESTS + MAX_EXTRA_RENEWALS)
             .build(leasehold_net::connector(http, config.tls.as_ref())?);
         Ok(Self { client, permits: Semaphore::new(MAX_CONCURRENT_REQUESTS) })
     }

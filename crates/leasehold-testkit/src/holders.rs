@@ -7,15 +7,12 @@
 
 use crate::{
     Proxy,
+    conformance::lease,
     faults::Direction,
     outages::retry,
     steps::{eventually, keep, request, win, within},
 };
-use futures_util::{
-    StreamExt,
-    future::{join_all, select_all},
-    stream::FuturesUnordered,
-};
+use futures_util::{StreamExt, future::join_all, stream::FuturesUnordered};
 use leasehold_core::{
     Acquire, AcquireRequest, BootClock, Claim, Clock, LeaseStore, LostCause, Moment, Renew, Renewal, Timing,
     driver::link::as_renewal,
@@ -23,7 +20,7 @@ use leasehold_core::{
     tenure::{Action, Answer, Event, Tenure},
 };
 use std::{sync::mpsc, time::Duration};
-use tokio::time::sleep;
+use tokio::{sync::Semaphore, time::sleep};
 
 /// The default ttl of a node.
 const TTL: Duration = Duration::from_secs(10);
@@ -150,40 +147,69 @@ async fn take_over(rival: &impl LeaseStore, claim: &Claim) {
 
 /// Checks that holders keep their leases through slow responses and dead connections.
 ///
-/// With a ttl of 10 s, responses are delayed by 2.5 s for 30 s. Later, the proxy silently drops all traffic
-/// on the open connections.
+/// The ttl is 10 s. Three leases meet responses that are delayed by 2.5 s for 30 s, and then 64 leases meet a
+/// delay of 1 s for 20 s. After each delay, the proxy silently drops all traffic on the open connections.
 ///
 /// `store` must connect through `proxy` and use the default timeouts. `is_shared` selects shared instead of
-/// exclusive leases. The scenario takes 45 s.
+/// exclusive leases. The scenario takes 85 s.
 ///
 /// # Panics
 /// If a term is lost.
 pub async fn slow_answers(proxy: &Proxy, store: &impl LeaseStore, is_shared: bool) {
-    let acquire = async |name| Holder::acquire(store, &format!("{name}-{is_shared}"), is_shared).await;
-    let holders = join_all(["slow-a", "slow-b", "slow-c"].map(acquire)).await;
-    let start = BootClock.now();
+    let few = SlowAnswers { leases: 3, stagger: Duration::ZERO, latency: TTL / 4, lasts: TTL * 3 };
+    few.run(proxy, store, is_shared).await;
+    // The renewals are spread over their whole interval, a third of the ttl.
+    let many = SlowAnswers { leases: 64, stagger: TTL / 3 / 64, latency: TTL / 10, lasts: TTL * 2 };
+    many.run(proxy, store, is_shared).await;
+}
 
-    let faults = async {
-        proxy.latency(Direction::Down, TTL / 4);
-        sleep(TTL * 3).await;
-        proxy.heal();
-        sleep(TTL / 2).await;
-        proxy.forget();
-        sleep(TTL).await;
-    };
-    // Reads share the connections and have shorter timeouts. Their timing out must not disturb the renewals.
-    let reads = async {
-        loop {
-            store.inspect(&holders[0].claim.name).await.ok();
-            sleep(TTL / 10).await;
-        }
-    };
+/// One round of [`slow_answers`].
+struct SlowAnswers {
+    leases: u32,
+    /// The time between the acquisitions of two leases.
+    stagger: Duration,
+    latency: Duration,
+    /// How long the answers stay slow.
+    lasts: Duration,
+}
 
-    tokio::select! {
-        () = faults => {}
-        () = reads => {}
-        (cause, ..) = select_all(holders.iter().map(|holder| Box::pin(holder.run(store)))) => {
-            panic!("lost after {:?}: {cause:?}", BootClock.now().since(start));
+impl SlowAnswers {
+    async fn run(&self, proxy: &Proxy, store: &impl LeaseStore, is_shared: bool) {
+        let name = |index| format!("slow-{index}-of-{}-{is_shared}", self.leases);
+        let acquired = Semaphore::new(0);
+        let hold = async |index| {
+            sleep(self.stagger * index).await;
+            let holder = Holder::acquire(store, &name(index), is_shared).await;
+            acquired.add_permits(1);
+            holder.run(store).await
+        };
+        let mut terms: FuturesUnordered<_> = (0..self.leases).map(hold).collect();
+        let start = BootClock.now();
+
+        let faults = async {
+            drop(acquired.acquire_many(self.leases).await);
+            proxy.latency(Direction::Down, self.latency);
+            sleep(self.lasts).await;
+            proxy.heal();
+            sleep(TTL / 2).await;
+            proxy.forget();
+            sleep(TTL).await;
+        };
+        // Reads share the connections and have shorter timeouts. Their timing out must not disturb the
+        // renewals.
+        let reads = async {
+            loop {
+                store.inspect(&lease(&name(0))).await.ok();
+                sleep(TTL / 10).await;
+            }
+        };
+
+        tokio::select! {
+            () = faults => {}
+            () = reads => {}
+            Some(cause) = terms.next() => {
+                panic!("one of {} is lost after {:?}: {cause:?}", self.leases, BootClock.now().since(start));
+            }
         }
     }
 }

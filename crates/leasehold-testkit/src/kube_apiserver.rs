@@ -51,13 +51,25 @@ impl KubeApiServer {
     /// # Errors
     /// [`StartError`] if the server did not start.
     pub async fn start() -> Result<Self, StartError> {
+        Self::start_with(&[]).await
+    }
+
+    /// Like [`Self::start`], with further command-line arguments.
+    ///
+    /// # Errors
+    /// [`StartError`] if the server did not start.
+    #[doc(hidden)]
+    pub async fn start_with(extra_args: &'static [&'static str]) -> Result<Self, StartError> {
         let program = needs::program("kubernetes", "kube-apiserver");
         let etcd = Etcd::new().flavour(Flavour::Etcd34).start().await?;
         let etcd_addr = etcd.addr();
         let ready = Ready::ErrorLine("Serving securely");
-        let server =
-            Server::start(Recipe::new(program, ready, move |dir, port| prepare_args(etcd_addr, dir, port)))
-                .await?;
+        let args = move |dir: &Path, port| {
+            let mut args = prepare_args(etcd_addr, dir, port);
+            args.extend(extra_args.iter().map(Into::into));
+            args
+        };
+        let server = Server::start(Recipe::new(program, ready, args)).await?;
 
         let mut server = Self { server, admin_kubeconfig: PathBuf::new(), _etcd: etcd };
         server.admin_kubeconfig = server.kubeconfig(server.addr(), ADMIN_TOKEN);

@@ -1,11 +1,12 @@
 //! Connections that are lost or silent, and a server that restarts, stands still or forgets.
 
 use crate::open;
+use futures_util::future::join_all;
 use leasehold_core::{AcquireRequest, LeaseStore, Scope};
 use leasehold_kubernetes::KubernetesStore;
 use leasehold_testkit::{
     Proxy,
-    conformance::won,
+    conformance::{lease, won},
     holders::{full_blocking_pool, slow_answers},
     kube_apiserver::KubeApiServer,
     kubernetes::KubernetesServer,
@@ -72,6 +73,19 @@ async fn extended_slow_answers_cost_no_lease_before_its_real_deadline() {
     };
     // A long limit must not delay the replacement of a silent connection.
     tokio::join!(hold(false, "&response_timeout=20s"), hold(true, ""));
+}
+
+/// Managed clusters close a connection now and then, to balance their servers.
+#[tokio::test]
+async fn extended_a_server_that_sends_goaway_fails_no_read() {
+    let server = KubeApiServer::start_with(&["--goaway-chance=0.02"]).await.unwrap();
+    let store = open(&server.url()).await;
+    let read = async |_| {
+        for _ in 0..100 {
+            store.inspect(&lease("feed")).await.unwrap();
+        }
+    };
+    join_all((0..8).map(read)).await;
 }
 
 pub(crate) async fn a_store_connects_again_although_the_blocking_pool_is_full(server: &KubeApiServer) {

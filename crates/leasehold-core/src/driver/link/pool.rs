@@ -1,9 +1,11 @@
-//! Sends requests through an HTTP client, and replaces the client, with all its connections, when one of them
-//! stops answering.
+//! Sends requests through an HTTP client, and replaces the client, with all its connections, when it stops
+//! answering.
 
 use super::{Limits, backoff};
-use crate::{driver::or_doubt, sync::lock};
+use crate::sync::lock;
 use std::{
+    convert::Infallible,
+    future::pending,
     sync::{Arc, Mutex},
     time::Duration,
 };
@@ -20,6 +22,8 @@ const SERVICE_UNAVAILABLE: u16 = 503;
 const BACKOFF_BASE: Duration = Duration::from_millis(100);
 /// The longest such pause.
 const BACKOFF_CAP: Duration = Duration::from_secs(2);
+/// How often a read is repeated after an error: once through the same client, and once through a new one.
+const MAX_REPEATS: u32 = 2;
 
 /// An HTTP response.
 pub trait Reply {
@@ -48,16 +52,19 @@ const fn may_retry(status: u16, is_repeatable: bool) -> bool {
 
 /// Holds the HTTP client that new requests use.
 ///
-/// A client that fails or is slow is *retired*: its requests continue, but the next request creates a new
-/// client.
+/// A client that falls silent or keeps failing is *retired*: its requests continue, but the next request
+/// creates a new client. One late answer or one closed connection does not retire a client that still answers
+/// other requests.
 #[derive(Debug)]
 pub struct Pool<C>(Mutex<Option<CurrentClient<C>>>);
 
 #[derive(Debug)]
 struct CurrentClient<C> {
     client: Arc<C>,
-    /// Whether any request through this client has been answered.
-    has_answered: bool,
+    /// When a request through this client was last answered.
+    answered_at: Option<Instant>,
+    /// When a request first failed after that answer.
+    failed_at: Option<Instant>,
 }
 
 impl<C> Default for Pool<C> {
@@ -76,7 +83,7 @@ impl<C> Pool<C> {
         match &*current {
             Some(current) => Ok(current.client.clone()),
             None => {
-                let new_client = CurrentClient { client: make()?.into(), has_answered: false };
+                let new_client = CurrentClient { client: make()?.into(), answered_at: None, failed_at: None };
                 Ok(current.insert(new_client).client.clone())
             }
         }
@@ -93,6 +100,16 @@ impl<C> Pool<C> {
         lock(&self.0).take_if(|current| Arc::ptr_eq(&current.client, client));
     }
 
+    /// Returns when `client` has last answered, or `None` if it has not, or is retired.
+    fn answered_at(&self, client: &Arc<C>) -> Option<Instant> {
+        lock(&self.0).as_ref().filter(|current| Arc::ptr_eq(&current.client, client))?.answered_at
+    }
+
+    /// Returns whether there is a current client, and it has answered a request.
+    fn has_answered(&self) -> bool {
+        lock(&self.0).as_ref().is_some_and(|current| current.answered_at.is_some())
+    }
+
     /// Records that `client` has answered.
     ///
     /// If `client` was retired and its answer was slow, it becomes the current client again, unless its
@@ -100,19 +117,52 @@ impl<C> Pool<C> {
     /// network. A fast answer does not reinstate it, because the connection that caused its retirement may
     /// still be dead.
     fn on_answer(&self, client: Arc<C>, is_slow: bool) {
-        match &mut *lock(&self.0) {
-            Some(current) if Arc::ptr_eq(&current.client, &client) => current.has_answered = true,
-            // `client` is retired, and its replacement works.
-            Some(CurrentClient { has_answered: true, .. }) => {}
-            // `client` is retired, but it was only slow, so it is reinstated.
-            current if is_slow => *current = Some(CurrentClient { client, has_answered: true }),
-            // `client` is retired, and a fast answer says nothing about its other connections.
-            _ => {}
+        let mut current = lock(&self.0);
+        let is_current = current.as_ref().is_some_and(|current| Arc::ptr_eq(&current.client, &client));
+        let has_replacement_answered = current.as_ref().is_some_and(|current| current.answered_at.is_some());
+        if is_current || (is_slow && !has_replacement_answered) {
+            *current = Some(CurrentClient { client, answered_at: Some(Instant::now()), failed_at: None });
         }
     }
 
-    /// Sends one request through `client`, and retires the client if no answer has come after `retire_after`.
-    /// A late answer may [reinstate it](Self::on_answer).
+    /// Records that a request through `client` has failed.
+    ///
+    /// A server that closes a connection fails the requests that are under way, and the client just opens
+    /// another. So a client that has answered before is retired only if a later request fails too. The server
+    /// may then refuse its certificates, and a new client reads them again.
+    fn on_failure(&self, client: &Arc<C>, sent_at: Instant) {
+        let mut slot = lock(&self.0);
+        let Some(current) = slot.as_mut().filter(|current| Arc::ptr_eq(&current.client, client)) else {
+            return;
+        };
+        if current.answered_at.is_none() || current.failed_at.is_some_and(|failed_at| failed_at <= sent_at) {
+            *slot = None;
+        } else {
+            current.failed_at.get_or_insert_with(Instant::now);
+        }
+    }
+
+    /// Retires `client` once it has answered no request for `retire_after`, counted from `sent_at` at the
+    /// earliest.
+    async fn retire_when_silent(
+        &self,
+        client: &Arc<C>,
+        sent_at: Instant,
+        retire_after: Duration,
+    ) -> Infallible {
+        let mut silent_since = sent_at;
+        loop {
+            sleep(retire_after.saturating_sub(silent_since.elapsed())).await;
+            match self.answered_at(client) {
+                Some(answered_at) if answered_at > silent_since => silent_since = answered_at,
+                _ => break,
+            }
+        }
+        self.doubt(client);
+        pending().await
+    }
+
+    /// Sends one request through `client`, and records what that shows about the client.
     async fn send_once<T: Reply, E, F: Future<Output = Result<T, E>>>(
         &self,
         client: Arc<C>,
@@ -120,19 +170,26 @@ impl<C> Pool<C> {
         request: &impl Fn(Arc<C>) -> F,
     ) -> Result<T, E> {
         let sent_at = Instant::now();
-        let retire_client = || self.doubt(&client);
-        let reply = or_doubt(Some(retire_after), request(client.clone()), retire_client).await?;
-        // A 5xx does not count as an answer, because a gateway may send it for a dead server.
-        if reply.status() < FIRST_SERVER_ERROR {
-            self.on_answer(client, sent_at.elapsed() >= retire_after);
+        let result = tokio::select! {
+            biased;
+            result = request(client.clone()) => result,
+            never = self.retire_when_silent(&client, sent_at, retire_after) => match never {},
+        };
+        match &result {
+            // A 5xx does not count as an answer, because a gateway may send it for a dead server.
+            Ok(reply) if reply.status() >= FIRST_SERVER_ERROR => {}
+            Ok(_) => self.on_answer(client, sent_at.elapsed() >= retire_after),
+            Err(_) => self.on_failure(&client, sent_at),
         }
-        Ok(reply)
+        result
     }
 
-    /// Like [`Limits::send`], but retires a client that fails or has not answered within `retire_after`. A
-    /// client that was merely slow is reinstated if it answers before its replacement does.
+    /// Like [`Limits::send`], but retires a client that keeps failing, or answers nothing for `retire_after`
+    /// while this request waits. A client that was merely slow is reinstated if it answers before its
+    /// replacement does.
     ///
-    /// A throttled request is retried with back-off. If the next retry would start after the [request
+    /// A repeatable request that fails through a client which has worked so far is sent again at once. A
+    /// throttled request is retried with back-off. If the next retry would start after the [request
     /// limit](Limits::request), the throttling response is returned instead.
     ///
     /// `make` creates a client, and `request` sends the request through one. Returns `None` after a timeout.
@@ -145,31 +202,30 @@ impl<C> Pool<C> {
         request: impl Fn(Arc<C>) -> F,
     ) -> Option<Result<T, E>> {
         let deadline = Instant::now() + limits.request();
+        // A silent client must be retired before the request times out.
+        let retire_after = retire_after.min(limits.request() * 3 / 4);
         let mut retry_backoff = None;
+        let mut repeats_left = if is_repeatable { MAX_REPEATS } else { 0 };
         let request = &request;
 
         loop {
-            let mut last_client: Option<Arc<C>> = None;
+            let has_answered_before = self.has_answered();
             let attempt = || {
-                // A further attempt starts only if the previous one is late, so it gets a new client.
-                if let Some(late_client) = last_client.take() {
-                    self.doubt(&late_client);
-                }
                 let client = self.get(&make);
-                last_client = client.as_ref().ok().cloned();
                 async move { self.send_once(client?, retire_after, request).await }
             };
 
             let reply = match limits.send(is_repeatable, attempt).await {
                 Some(Ok(reply)) => reply,
-                failure => {
-                    // Retire the client after any failure. The server may have refused its certificates, and
-                    // a new client reads them again.
-                    if let Some(failed_client) = last_client {
-                        self.doubt(&failed_client);
-                    }
-                    return failure;
+                Some(Err(_))
+                    if repeats_left > 0
+                        && (has_answered_before || self.has_answered())
+                        && Instant::now() < deadline =>
+                {
+                    repeats_left -= 1;
+                    continue;
                 }
+                failure => return failure,
             };
 
             if !may_retry(reply.status(), is_repeatable) {

@@ -132,3 +132,59 @@ async fn a_slow_client_stays_in_use_unless_its_replacement_answers_first() {
         assert_eq!(*pool.get(make).unwrap(), expected);
     }
 }
+
+/// A pool whose clients are numbered from 0. The first of them has answered a request.
+struct WarmPool {
+    pool: Pool<u32>,
+    clients: Cell<u32>,
+}
+
+impl WarmPool {
+    async fn new() -> Self {
+        let warm = Self { pool: Pool::default(), clients: Cell::new(0) };
+        assert!(warm.send(false, Duration::ZERO, |_| true).await);
+        warm
+    }
+
+    /// Sends a request that ends after `takes`, and succeeds if `works` says so for its client.
+    async fn send(&self, is_repeatable: bool, takes: Duration, works: impl Fn(u32) -> bool) -> bool {
+        let make = || Ok(self.clients.replace(self.clients.get() + 1));
+        let ask = async |client: std::sync::Arc<u32>| {
+            sleep(takes).await;
+            if works(*client) { Ok(Answer(200, None)) } else { Err(()) }
+        };
+        matches!(self.pool.send(&Limits::default(), S, is_repeatable, make, ask).await, Some(Ok(_)))
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_late_answer_retires_a_client_only_once_it_answers_nothing_else() {
+    let warm = WarmPool::new().await;
+    let others = async {
+        for _ in 0..8 {
+            assert!(warm.send(false, S / 2, |client| client == 0).await);
+        }
+        sleep(2 * S).await;
+        assert!(warm.send(false, S / 2, |client| client == 1).await);
+    };
+    tokio::join!(warm.send(false, 9 * S, |_| true), others);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_connection_that_closes_fails_no_read_and_retires_no_client() {
+    let warm = WarmPool::new().await;
+    let closes_at = Instant::now() + S / 10;
+    let request = |is_repeatable| warm.send(is_repeatable, S / 10, move |_| Instant::now() > closes_at);
+    assert_eq!(join_all([true, false, true].map(request)).await, [true, false, true]);
+    assert_eq!(warm.clients.get(), 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_client_that_keeps_failing_is_replaced_and_a_new_one_gets_one_attempt() {
+    let warm = WarmPool::new().await;
+    assert!(warm.send(true, S / 10, |client| client == 1).await);
+    assert!(!warm.send(true, S / 10, |_| false).await);
+    let began = Instant::now();
+    assert!(!warm.send(true, S / 10, |_| false).await);
+    assert_eq!((began.elapsed(), warm.clients.get()), (S / 10, 4));
+}
