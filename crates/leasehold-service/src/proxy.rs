@@ -329,7 +329,13 @@ async fn deliver(
                 break reason;
             }
             // The deadline has passed before the request could be sent.
-            _ => break locator.hub().target.wait_reason(),
+            _ => {
+                let target = &locator.hub().target;
+                if key.is_some() {
+                    target.on_keyed_timeout();
+                }
+                break target.wait_reason();
+            }
         };
 
         let target = &locator.hub().target;

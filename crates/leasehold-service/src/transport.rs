@@ -6,7 +6,7 @@ mod certificate;
 mod tls;
 
 use crate::{NetworkError, Reason, TARGET};
-use futures_util::future::BoxFuture;
+use futures_util::{StreamExt, future::BoxFuture, stream::FuturesUnordered};
 use http::uri::Authority;
 use std::{
     fmt, io,
@@ -18,7 +18,11 @@ use tokio::{
     io::{AsyncRead, AsyncWrite},
     net::{TcpListener, TcpStream, lookup_host},
     sync::mpsc::UnboundedReceiver,
+    time::timeout,
 };
+
+/// How long an attempt to connect may be unanswered before another begins beside it.
+const HEDGE_DELAY: Duration = Duration::from_secs(1);
 
 /// How replicas reach each other. All replicas of a service must use the same kind of transport. An address
 /// with another scheme is refused, so an entry in the store cannot turn TLS off.
@@ -97,6 +101,26 @@ fn split_host_port(address: &str, default_port: u16) -> Option<(String, u16)> {
         _ => return None,
     };
     Some((host.to_owned(), port))
+}
+
+/// Runs `attempt` with the numbers from 0, and begins the next one after each [`HEDGE_DELAY`] without an
+/// outcome. Returns the first success, or the failure of the last attempt that was running. The caller must
+/// limit the time.
+///
+/// TCP repeats an unanswered handshake less and less often, so a single attempt would notice the end of an
+/// outage late.
+async fn hedged<T, F: Future<Output = io::Result<T>>>(attempt: impl Fn(usize) -> F) -> io::Result<T> {
+    let mut running = FuturesUnordered::new();
+    let mut number = 0;
+    loop {
+        running.push(attempt(number));
+        number += 1;
+        while let Ok(Some(result)) = timeout(HEDGE_DELAY, running.next()).await {
+            if result.is_ok() || running.is_empty() {
+                return result;
+            }
+        }
+    }
 }
 
 impl Transport {
@@ -240,14 +264,24 @@ impl Transport {
         })
     }
 
-    /// Connects to `url`, and runs the client's TLS handshake if there is TLS.
+    /// Looks up `HOST:PORT`, and connects to it. Each attempt begins with another of its addresses, because
+    /// one of them may be silent.
+    async fn connect(&self, address: &str, attempt: usize) -> io::Result<TcpStream> {
+        let mut addresses = self.resolve(address).await?;
+        let first = attempt.checked_rem(addresses.len()).unwrap_or(0);
+        addresses.rotate_left(first);
+        TcpStream::connect(&*addresses).await
+    }
+
+    /// Connects to `url`, and runs the client's TLS handshake if there is TLS. That is done only once, because
+    /// it would add to the load of a slow peer. The caller must limit the time.
     pub(crate) async fn dial(&self, url: &str) -> Result<Box<dyn Io>, Reason> {
         let address = self.address_in(url)?;
         let connect = async {
             if let Kind::Simulated(sockets) = &self.0 {
-                return sockets.dial(address).await;
+                return hedged(|_| sockets.dial(address)).await;
             }
-            let stream = TcpStream::connect(&*self.resolve(address).await?).await?;
+            let stream = hedged(|attempt| self.connect(address, attempt)).await?;
             stream.set_nodelay(true)?;
             #[cfg(feature = "tls")]
             if let Kind::Tls(tls) = &self.0 {

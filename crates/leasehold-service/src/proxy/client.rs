@@ -257,7 +257,8 @@ impl Client {
     /// Returns the open connection to `endpoint`, or makes a new one.
     async fn connect(&self, endpoint: &Endpoint) -> Result<Connection, Reason> {
         let mut slot = endpoint.connection.clone().lock_owned().await;
-        if let Some(connection) = slot.as_ref().filter(|connection| connection.is_open()) {
+        if let Some(connection) = slot.as_mut().filter(|connection| connection.is_open()) {
+            connection.follow_successors();
             return Ok(connection.clone());
         }
 

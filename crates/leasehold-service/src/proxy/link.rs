@@ -36,7 +36,7 @@ use leasehold::{
     LeaseName,
     store::{AttemptId, error::chain},
 };
-use std::{sync::Arc, time::Duration};
+use std::{future::pending, sync::Arc, time::Duration};
 use tokio::time::{Instant, sleep};
 use tonic::{
     Extensions, Request, Status, Streaming,
@@ -69,7 +69,14 @@ impl Connection {
     pub(super) fn is_open(&self) -> bool {
         match self {
             Self::Local(server, _) => !server.is_closing(),
-            Self::Remote(pool) => pool.is_open(),
+            Self::Remote(pool) => pool.latest().is_open(),
+        }
+    }
+
+    /// Moves on to the connection that has replaced this one, if there is any.
+    pub(super) fn follow_successors(&mut self) {
+        if let Self::Remote(pool) = self {
+            *pool = pool.latest().clone();
         }
     }
 }
@@ -131,6 +138,38 @@ impl Link {
         }
     }
 
+    /// Returns why the link takes no new calls, if its connection is silent.
+    pub(super) fn silence(&self) -> Option<Reason> {
+        match &self.connection {
+            Connection::Local(..) => None,
+            Connection::Remote(pool) => pool.silence(),
+        }
+    }
+
+    /// Waits while the connection is silent. Fails if another has replaced it.
+    pub(super) async fn ready(&self) -> Result<(), Reason> {
+        match &self.connection {
+            Connection::Local(..) => Ok(()),
+            Connection::Remote(pool) => pool.ready().await,
+        }
+    }
+
+    /// Resolves when another connection has replaced this link's.
+    pub(super) async fn replaced(&self) -> Reason {
+        match &self.connection {
+            Connection::Local(..) => pending().await,
+            Connection::Remote(pool) => pool.replaced().await,
+        }
+    }
+
+    /// Awaits `work`, but fails if the connection falls silent and another replaces it.
+    pub(super) async fn unless_replaced<T>(&self, work: impl Future<Output = T>) -> Result<T, Reason> {
+        match &self.connection {
+            Connection::Local(..) => Ok(work.await),
+            Connection::Remote(pool) => pool.unless_replaced(work).await,
+        }
+    }
+
     /// Asks the leader for the state of the term, and for the features that its process supports.
     /// Turns on the connection's congestion control if the leader supports it.
     pub(super) async fn probe(&self, mode: ProbeMode) -> Result<TermInfo, Reason> {
@@ -141,7 +180,8 @@ impl Link {
                 let request = self.request(unary_body(Payload::new(until_open.to_string().into())));
                 let permit = pool.permit(StreamKind::Request).await?;
                 let started_at = Instant::now();
-                let answer = send_unary(&pool.origin, &permit, wire::PROBE, request).await;
+                let answer = Box::pin(send_unary(&pool.origin, &permit, wire::PROBE, request));
+                let answer = pool.unless_replaced(answer).await?;
                 let info: TermInfo =
                     wire::decode(&answer.map_err(|status| reason_from_status(&pool.origin, &status))?)?;
                 if info.takes_parts {
@@ -165,9 +205,9 @@ impl Link {
                 let _hint_permit =
                     pool.hint_permits.acquire_many(json.len().min(wire::HINT_BYTES) as u32).await;
                 let request = self.request(unary_body(Payload::new(json)));
-                let answer =
-                    send_unary(&pool.origin, &pool.permit(StreamKind::Request).await?, wire::HINT, request)
-                        .await;
+                let permit = pool.permit(StreamKind::Request).await?;
+                let answer = Box::pin(send_unary(&pool.origin, &permit, wire::HINT, request));
+                let answer = pool.unless_replaced(answer).await?;
                 answer.map(drop).map_err(|status| reason_from_status(&pool.origin, &status))
             }
         }
@@ -354,7 +394,7 @@ impl Reader {
         let retire = async {
             sleep(MAX_STREAM_AGE).await;
             self.calls.retire();
-            std::future::pending().await
+            pending().await
         };
         let result = tokio::select! {
             biased;

@@ -5,13 +5,17 @@
 //!
 //! A *probe* is a request that looks up a leader. Two kinds of traffic keep a slow connection
 //! from timing out: the leader's *heartbeats*, and the caller's *keep-alives*, which are empty probes.
+//!
+//! While one of its connections is silent, the pool is *doubted*, and new calls wait. If anyone waits, a new
+//! pool is dialed, which becomes the *successor* if it answers before the silence ends. Calls that were sent
+//! stay where they are, because the peer may only be slow.
 
 use super::stream::Stream;
 use crate::{
-    Reason, Transport, lock,
+    Reason, TARGET, Transport, lock,
     wire::{
-        self, KEEP_ALIVE, STREAM_WINDOW,
-        liveness::{IdleTimeoutIo, PING_TIMEOUT},
+        self, STREAM_WINDOW,
+        liveness::{CALLER_PING_INTERVAL, Doubts, IdleTimeoutIo, PING_TIMEOUT},
         outbox::Outbox,
     },
 };
@@ -22,12 +26,16 @@ use hyper::{
     client::conn::http2::{self, SendRequest},
 };
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
-use leasehold::store::AttemptId;
+use leasehold::store::{
+    AttemptId,
+    sync::{AbortOnDrop, spawn_on},
+};
 use std::{
+    convert::Infallible,
     future::poll_fn,
     pin::Pin,
     sync::{
-        Arc, Mutex, Weak,
+        Arc, Mutex, OnceLock, Weak,
         atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed},
     },
     task::Poll,
@@ -35,8 +43,8 @@ use std::{
 };
 use tokio::{
     runtime::Handle,
-    sync::{Semaphore, mpsc},
-    time::{Instant, timeout},
+    sync::{Notify, Semaphore, SetOnce, mpsc},
+    time::{Instant, sleep, timeout},
 };
 use tonic::body::Body;
 
@@ -51,14 +59,14 @@ const MAX_SUBSCRIPTIONS: usize = 256;
 /// The stream limit until the peer has sent its own. It is Envoy's limit, and enough for the first probes
 /// of a large group of shards.
 const INITIAL_MAX_STREAMS: usize = 1024;
-/// The timeout for opening an extra connection.
+/// The timeout for opening an extra connection, or a successor.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(5);
+/// The pause after an attempt to open a successor has failed.
+const REDIAL_PAUSE: Duration = Duration::from_secs(1);
 
 /// The connections to one process, and the outbox that they share.
 pub(super) struct Pool {
     pub(super) origin: Uri,
-    transport: Transport,
-    url: String,
     /// The first connection. The pool counts as broken when this one is.
     first: Arc<Connection>,
     /// The extra connections, which are opened when all others are full.
@@ -76,6 +84,19 @@ pub(super) struct Pool {
     pub(super) calls: Mutex<Option<CurrentStream>>,
     /// The runtime of the first connection, for tasks that may have to outlive a caller's runtime.
     pub(super) runtime: Handle,
+    redial: Arc<Redial>,
+    /// The task that runs `redial`, from the first doubt that anyone has waited for.
+    redial_task: OnceLock<AbortOnDrop>,
+}
+
+/// What is needed to replace a doubted pool.
+struct Redial {
+    transport: Transport,
+    url: String,
+    doubts: Doubts,
+    /// Notified when a request waits for the doubted pool.
+    is_wanted: Notify,
+    successor: SetOnce<Arc<Pool>>,
 }
 
 /// A stream of calls, with its HTTP/2 stream permit.
@@ -119,11 +140,13 @@ pub(super) struct StreamPermit {
 impl Pool {
     /// Opens the first connection to `url`, on the current runtime.
     pub(super) async fn dial(transport: &Transport, url: &str) -> Result<Self, Reason> {
+        Self::dial_with(transport, url, Doubts::default()).await
+    }
+
+    async fn dial_with(transport: &Transport, url: &str, doubts: Doubts) -> Result<Self, Reason> {
         Ok(Self {
-            first: Connection::dial(transport, url).await?,
+            first: Connection::dial(transport, url, &doubts).await?,
             origin: url.parse().map_err(|error| unreachable_error(url, error))?,
-            transport: transport.clone(),
-            url: url.into(),
             extra: Mutex::default(),
             opening: tokio::sync::Mutex::default(),
             outbox: Outbox::new(Instant::now()),
@@ -131,11 +154,74 @@ impl Pool {
             hint_permits: Semaphore::new(wire::HINT_BYTES),
             calls: Mutex::default(),
             runtime: Handle::current(),
+            redial: Arc::new(Redial {
+                transport: transport.clone(),
+                url: url.into(),
+                doubts,
+                is_wanted: Notify::new(),
+                successor: SetOnce::new(),
+            }),
+            redial_task: OnceLock::new(),
         })
     }
 
     pub(super) fn is_open(&self) -> bool {
         !self.first.sender.is_closed()
+    }
+
+    /// Returns the last of this pool's successors, or else this pool.
+    pub(super) fn latest(self: &Arc<Self>) -> &Arc<Self> {
+        let mut latest = self;
+        while let Some(successor) = latest.redial.successor.get() {
+            latest = successor;
+        }
+        latest
+    }
+
+    /// Returns why the pool takes no new calls, if it is doubted or has a successor.
+    pub(super) fn silence(&self) -> Option<Reason> {
+        let is_silent = self.redial.doubts.any() || self.redial.successor.initialized();
+        is_silent.then(|| self.silence_error())
+    }
+
+    fn silence_error(&self) -> Reason {
+        unreachable_error(&self.redial.url, "the connection is silent")
+    }
+
+    /// Waits while the pool is doubted. Fails once it has a successor.
+    pub(super) async fn ready(&self) -> Result<(), Reason> {
+        tokio::select! {
+            biased;
+            reason = self.replaced() => Err(reason),
+            () = self.redial.doubts.until_none() => Ok(()),
+            never = self.redial_when_doubted() => match never {},
+        }
+    }
+
+    /// Awaits `work`, but fails once the pool has a successor. This is for work that can begin again there.
+    pub(super) async fn unless_replaced<T>(&self, work: impl Future<Output = T>) -> Result<T, Reason> {
+        tokio::select! {
+            biased;
+            output = work => Ok(output),
+            reason = self.replaced() => Err(reason),
+            never = self.redial_when_doubted() => match never {},
+        }
+    }
+
+    /// Resolves when the pool has a successor. This alone does not cause one to be dialed.
+    pub(super) async fn replaced(&self) -> Reason {
+        self.redial.successor.wait().await;
+        self.silence_error()
+    }
+
+    /// Asks for a successor in each doubt. That is dialed in a task, which outlives the timeout of a call.
+    async fn redial_when_doubted(&self) -> Infallible {
+        loop {
+            self.redial.doubts.until_any().await;
+            self.redial_task.get_or_init(|| spawn_on(&self.runtime, self.redial.clone().run()).into());
+            self.redial.is_wanted.notify_one();
+            self.redial.doubts.until_none().await;
+        }
     }
 
     /// Reserves a stream, and opens another connection if all are full.
@@ -145,7 +231,7 @@ impl Pool {
         }
         let result = timeout(OPEN_TIMEOUT, Box::pin(self.open(kind))).await;
         result.unwrap_or_else(|_| {
-            Err(unreachable_error(&self.url, "timed out opening an additional connection"))
+            Err(unreachable_error(&self.redial.url, "timed out opening an additional connection"))
         })
     }
 
@@ -172,12 +258,12 @@ impl Pool {
         if let Some(permit) = self.try_permit(kind) {
             return Ok(permit);
         }
-        let connection = Connection::dial(&self.transport, &self.url).await?;
+        let Redial { transport, url, doubts, .. } = &*self.redial;
+        let connection = Connection::dial(transport, url, doubts).await?;
         // Check that the listener has kept the connection. If a call were the first to find it closed, the
         // outcome of that call would be unknown.
-        drop(connection.send_empty(&self.url, wire::PROBE).await?);
-        let permit =
-            connection.permit(kind).ok_or_else(|| unreachable_error(&self.url, "it allows no streams"))?;
+        drop(connection.send_empty(url, wire::PROBE).await?);
+        let permit = connection.permit(kind).ok_or_else(|| unreachable_error(url, "it allows no streams"))?;
         lock(&self.extra).push(connection);
         Ok(permit)
     }
@@ -194,7 +280,7 @@ impl Pool {
             return;
         }
         let Some(permit) = connection.permit(StreamKind::Request) else { return };
-        let url = self.url.clone();
+        let url = self.redial.url.clone();
         self.runtime.spawn(async move {
             let Ok(mut beats) = permit.connection.send_empty(&url, wire::HEARTBEAT).await else { return };
             // Discard the heartbeats, since only their arrival matters. Stop when this task is the last owner
@@ -214,11 +300,57 @@ impl Drop for Pool {
     }
 }
 
+impl Redial {
+    /// Dials during each doubt that a request waits for, until the pool has a successor.
+    async fn run(self: Arc<Self>) {
+        let address = &self.url;
+        loop {
+            self.is_wanted.notified().await;
+            if !self.doubts.any() {
+                continue;
+            }
+            tracing::warn!(
+                target: TARGET, address,
+                "the connection to a replica is silent; new calls wait while another is opened"
+            );
+            tokio::select! {
+                biased;
+                () = self.doubts.until_none() => {}
+                successor = self.dial_until_answered() => {
+                    tracing::info!(target: TARGET, address, "a new connection replaces the silent one");
+                    let _ = self.successor.set(Arc::new(successor));
+                    return;
+                }
+            }
+        }
+    }
+
+    async fn dial_until_answered(&self) -> Pool {
+        let attempt = || async {
+            let pool = Pool::dial_with(&self.transport, &self.url, self.doubts.successor()).await?;
+            // The kernel accepts connections for a process that stands still, so only an answer counts.
+            drop(pool.first.send_empty(&self.url, wire::PROBE).await?);
+            Ok::<_, Reason>(pool)
+        };
+        loop {
+            match timeout(OPEN_TIMEOUT, Box::pin(attempt())).await {
+                Ok(Ok(pool)) => return pool,
+                Ok(Err(reason)) => {
+                    tracing::debug!(target: TARGET, %reason, "no new connection could be opened");
+                    sleep(REDIAL_PAUSE).await;
+                }
+                Err(_) => {}
+            }
+        }
+    }
+}
+
 impl Connection {
     /// Connects to `url`. Spawns the driver and the keep-alive task on the current runtime.
-    async fn dial(transport: &Transport, url: &str) -> Result<Arc<Self>, Reason> {
+    async fn dial(transport: &Transport, url: &str, doubts: &Doubts) -> Result<Arc<Self>, Reason> {
         let mut stream = IdleTimeoutIo::new(transport.dial(url).await?);
         let keep_alives = stream.keep_alives();
+        stream.report_to(doubts);
         let builder = http2_builder();
         let handshake = builder.handshake(TokioIo::new(stream)).await;
         let (sender, driver) = handshake.map_err(|error| unreachable_error(url, error))?;
@@ -311,7 +443,7 @@ fn http2_builder() -> http2::Builder<TokioExecutor> {
     let mut builder = http2::Builder::new(TokioExecutor::new());
     builder
         .timer(TokioTimer::new())
-        .keep_alive_interval(KEEP_ALIVE)
+        .keep_alive_interval(CALLER_PING_INTERVAL)
         .keep_alive_timeout(PING_TIMEOUT)
         .keep_alive_while_idle(true)
         .initial_connection_window_size(CONNECTION_WINDOW)

@@ -312,15 +312,17 @@ impl Reader {
             self.progress = TermProgress::of(route, 0);
         }
 
-        let subscribe_result = route.link.subscribe(self.progress.next).await;
+        let subscribe_result =
+            route.link.unless_replaced(Box::pin(route.link.subscribe(self.progress.next))).await;
         let mut max_wait = Duration::ZERO;
         let _ = self.connected.set(());
         let mut batches = match subscribe_result {
-            Ok(batches) => batches,
-            Err(reason) => return reason,
+            Ok(Ok(batches)) => batches,
+            Ok(Err(reason)) | Err(reason) => return reason,
         };
 
-        while let Some(mut batch) = batches.next().await {
+        // The leader keeps its events, so they can be read on from another connection.
+        while let Ok(Some(mut batch)) = route.link.unless_replaced(batches.next()).await {
             if batch.first != self.progress.next {
                 self.push_gap(Gap::Lagged);
             }

@@ -1,8 +1,8 @@
 //! Keeps the route to the leader of one lease.
 //!
 //! One task looks for the route on behalf of all waiting calls, and only while there are any. Requests are
-//! sent only to a term that was found open, so a call that times out while it waits is known not to be
-//! delivered.
+//! sent only to a term that was found open, and over a connection that is not silent. So a call that times out
+//! while it waits is known not to be delivered.
 //!
 //! A *term* is one period of leadership, and is *open* while its actor admits calls. A *route* is a
 //! connection to the process that serves the term. A *keyed* call is addressed to an entity (a virtual
@@ -123,7 +123,9 @@ impl Target {
 
     /// Returns the current route, or waits for one within a `service.wait` span.
     pub(super) async fn route_for_call(&self) -> Result<Arc<Route>, Reason> {
-        if let State::Found(route) = &*self.resolver.state.borrow() {
+        if let State::Found(route) = &*self.resolver.state.borrow()
+            && route.link.silence().is_none()
+        {
             return Ok(route.clone());
         }
         let span = tracing::info_span!(target: TARGET, "service.wait", lease = %self.name, reason = Empty);
@@ -136,17 +138,30 @@ impl Target {
         Ok(route)
     }
 
-    /// Waits for a route for which `accepts` returns `true`. Fails if waiting would not help.
+    /// Waits for a route for which `accepts` returns `true`, and whose connection is not silent. Fails if
+    /// waiting would not help.
     pub(super) async fn route(&self, accepts: impl Fn(&Route) -> bool) -> Result<Arc<Route>, Reason> {
         let mut state = self.resolver.state.subscribe();
         self.resolver.route_requested.notify_one();
         loop {
-            match &*state.borrow_and_update() {
-                State::Found(route) if accepts(route) => return Ok(route.clone()),
+            let found = match &*state.borrow_and_update() {
+                State::Found(route) if accepts(route) => Some(route.clone()),
                 State::Refused(reason) => return Err(reason.clone()),
-                State::Found(_) | State::Searching(_) => {}
+                State::Found(_) | State::Searching(_) => None,
+            };
+            let Some(route) = found else {
+                let _ = state.changed().await;
+                continue;
+            };
+            // The route stays during a silence. A new one would need a probe, which a slow link may hold up.
+            tokio::select! {
+                biased;
+                result = Box::pin(route.link.ready()) => match result {
+                    Ok(()) => return Ok(route),
+                    Err(reason) => self.on_route_failed(&route, reason),
+                },
+                _ = state.changed() => {}
             }
-            let _ = state.changed().await;
         }
     }
 
@@ -161,10 +176,7 @@ impl Target {
 
     /// Returns why there is no route, for a caller whose wait has timed out.
     pub(super) fn wait_reason(&self) -> Reason {
-        match &*self.resolver.state.borrow() {
-            State::Searching(reason) | State::Refused(reason) => reason.clone(),
-            State::Found(_) => Reason::Timeout,
-        }
+        self.resolver.wait_reason()
     }
 
     /// Discards `route` and starts a new search, unless the route has already been replaced.
@@ -214,6 +226,13 @@ impl Drop for WaitGuard<'_> {
 }
 
 impl Resolver {
+    fn wait_reason(&self) -> Reason {
+        match &*self.state.borrow() {
+            State::Searching(reason) | State::Refused(reason) => reason.clone(),
+            State::Found(route) => route.link.silence().unwrap_or(Reason::Timeout),
+        }
+    }
+
     /// Maintains the route, and starts over whenever the leader changes.
     async fn run(self: Arc<Self>, leases: Arc<Leases>, name: LeaseName) {
         let mut view = leases.view(&name);
@@ -246,18 +265,27 @@ impl Resolver {
                     // Register before the route is published, so that no failure is missed.
                     let route_failed = self.route_failed.notified();
                     let found_at = Instant::now();
-                    self.state.send_replace(State::Found(route));
+                    self.state.send_replace(State::Found(route.clone()));
                     tokio::select! {
                         biased;
                         () = route_failed => {}
                         () = self.drop_route_when_moved(leases) => {}
+                        // An unused route must not keep the former connection open.
+                        reason = route.link.replaced() => {
+                            self.state.send_replace(State::Searching(reason));
+                        }
                     }
+                    drop(route);
                     is_retry = false;
-                    failing_since = None;
                     // Back off if routes fail as soon as they are found, to avoid a busy loop.
                     if found_at.elapsed() < STABLE_AFTER {
+                        // That can last, as behind a proxy that passes probes, but no subscriptions.
+                        if failing_since.get_or_insert(found_at).elapsed() >= WARN_AFTER {
+                            leases.warn_of_no_leader(lease, &self.wait_reason());
+                        }
                         sleep(backoff.next_delay() / RECONNECT_BACKOFF_DIVISOR).await;
                     } else {
+                        failing_since = None;
                         backoff.reset();
                     }
                 }

@@ -4,6 +4,7 @@ use crate::{
     cluster::{ANY_PORT, Cluster, MINUTE, SECOND},
     desk::{Desk, Jobs, Office},
     link::{LEADER, Link, SIDECAR},
+    outages::Warnings,
 };
 use bytes::Bytes;
 use futures_util::{FutureExt, TryFutureExt, future::join_all};
@@ -37,6 +38,34 @@ async fn caller(cluster: &Cluster) -> Network {
 
 async fn jobs(cluster: &Cluster) -> Proxy<Jobs> {
     caller(cluster).await.proxy("jobs").unwrap().timeout(10 * MINUTE)
+}
+
+/// The proxy passes probes, so the leader is found again at once after each failure.
+#[tokio::test(start_paused = true)]
+#[ignore = "takes long"]
+async fn a_subscription_that_a_proxy_always_refuses_is_logged() {
+    let (cluster, link, warnings) = (Cluster::new(), Link::new(None, Duration::ZERO), Warnings::capture());
+    let host = link.sidecar();
+    let mut accepted = host.listen();
+    tokio::spawn(async move {
+        while let Some(socket) = accepted.recv().await {
+            let onward = TokioIo::new(host.dial(LEADER).await.unwrap());
+            let (sender, connection) =
+                client::conn::http2::handshake(TokioExecutor::new(), onward).await.unwrap();
+            tokio::spawn(connection);
+            let forward = service_fn(move |mut request: http::Request<Incoming>| {
+                *request.uri_mut() =
+                    request.uri().to_string().replace("Subscribe", "Unknown").parse().unwrap();
+                sender.clone().send_request(request)
+            });
+            let server = server::conn::http2::Builder::new(TokioExecutor::new());
+            tokio::spawn(server.serve_connection(TokioIo::new(socket), forward));
+        }
+    });
+    let _leader = link.leader(&cluster, |network| network.advertise(SIDECAR)).await;
+    let _events = link.caller(&cluster).await.subscribe().await.unwrap();
+    sleep(35 * SECOND).await;
+    assert_eq!(warnings.count("no leader has been reached"), 1);
 }
 
 /// A body in frames of one byte.

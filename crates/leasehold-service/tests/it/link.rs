@@ -16,7 +16,10 @@ use leasehold_testkit::steps::TTL;
 use std::{
     collections::HashMap,
     io,
-    sync::{Arc, Mutex},
+    sync::{
+        Arc, Mutex,
+        atomic::{AtomicUsize, Ordering::Relaxed},
+    },
     time::Duration,
 };
 use tokio::{
@@ -37,6 +40,7 @@ pub(crate) struct Link {
     /// To the leader, and back.
     directions: [Mutex<Direction>; 2],
     time_to_connect: Mutex<Duration>,
+    dials: AtomicUsize,
     listeners: Mutex<HashMap<&'static str, UnboundedSender<Box<dyn Io>>>>,
 }
 
@@ -50,6 +54,8 @@ struct Direction {
     hides_parts: bool,
     /// Only connections that were made in the current one carry bytes.
     generation: usize,
+    /// Until when the connections of the previous generation are held up, if they are not lost.
+    held_until: Option<Instant>,
 }
 
 impl Link {
@@ -80,6 +86,17 @@ impl Link {
     /// Silences the open connections, as a firewall that has forgotten them. New ones work.
     pub(crate) fn forget(&self) {
         self.set(|direction| direction.generation += 1);
+    }
+
+    /// Delays the bytes of the open connections until `time` is over. New ones work.
+    pub(crate) fn hold(&self, time: Duration) {
+        self.forget();
+        self.set(|direction| direction.held_until = Some(Instant::now() + time));
+    }
+
+    /// How many connections to the leader have been made.
+    pub(crate) fn dials(&self) -> usize {
+        self.dials.load(Relaxed)
     }
 
     /// The sockets of a host at [`SIDECAR`], on the side of the callers.
@@ -138,7 +155,8 @@ impl Link {
         let sent = direction.busy_until.unwrap_or(now).max(now) + takes.unwrap_or_default();
         direction.busy_until = Some(sent);
         direction.packets += 1;
-        (!direction.is_silent && direction.generation == generation).then_some(sent + direction.latency)
+        let sent = if direction.generation == generation { sent } else { sent.max(direction.held_until?) };
+        (!direction.is_silent).then_some(sent + direction.latency)
     }
 
     async fn carry(
@@ -198,6 +216,7 @@ impl Sockets for Host {
             }
             let (own, mut accepted) = duplex(SOCKET_BYTES);
             if is_remote {
+                self.link.dials.fetch_add(usize::from(out == 0), Relaxed);
                 let (far, end) = duplex(SOCKET_BYTES);
                 let (near, far) = (split(std::mem::replace(&mut accepted, end)), split(far));
                 tokio::spawn(self.link.clone().carry(out, near.0, far.1));

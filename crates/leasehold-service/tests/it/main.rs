@@ -30,6 +30,7 @@ mod processes;
 mod renewal_thread;
 mod replica;
 mod shards;
+mod silence;
 mod slow_links;
 mod sockets;
 #[cfg(feature = "_all-tests")]

@@ -29,6 +29,11 @@ impl Warnings {
         Self { file, _subscribers: (second, tracing::subscriber::set_default(log.finish())) }
     }
 
+    /// How often this text has been logged.
+    pub(crate) fn count(&self, text: &str) -> usize {
+        fs::read_to_string(&self.file).unwrap().matches(text).count()
+    }
+
     /// Each of these texts is logged about once in each of the next ten minutes. The clock must be paused.
     pub(crate) async fn assert_repeated<const N: usize>(&self, texts: [&str; N]) {
         let log = || fs::read_to_string(&self.file).unwrap();
