@@ -16,6 +16,7 @@ mod batcher;
 pub(crate) mod budget;
 mod change;
 mod destinations;
+pub(crate) mod failure_log;
 pub(crate) mod health;
 pub(crate) mod limit;
 mod owner;

@@ -321,6 +321,19 @@ pub(crate) struct Part {
 }
 
 impl Part {
+    /// Returns a part that tests whether the database accepts commits, by a write to an owner row that does
+    /// not exist. That needs no shard and waits for no row lock. The numbers are arbitrary, but the two
+    /// sequence numbers must differ for the part to count as a write.
+    pub(crate) fn probe() -> Self {
+        Self { lease: "probe".into(), fence: 1, previous: Some(1), sequence: 2, ..Self::default() }
+    }
+
+    /// Whether this is a [probe](Self::probe). Every other part has a kind.
+    #[cfg(feature = "postgres")]
+    pub(crate) fn is_probe(&self) -> bool {
+        self.kind.is_empty()
+    }
+
     /// Whether the part writes anything. If not, it only checks its owner row.
     pub(crate) fn writes(&self) -> bool {
         self.previous != Some(self.sequence)

@@ -10,7 +10,8 @@
 //!
 //! * If the empty part is accepted, the part in doubt can never be written. Its changes are sent again.
 //! * If the owner row has the number of the part in doubt, that part was written. Its changes are confirmed
-//!   after one more empty part.
+//!   after one more empty part, which waits for the database's standbys. If the row has the previous number
+//!   again by then, a failover has undone the part, and the first case applies.
 //!
 //! The [`Queue`] isolates the keys of a failed batch. This file decides when a change that keeps failing is
 //! rejected, together with its *lineage*: the later changes of the same key that build on it.
@@ -118,10 +119,24 @@ struct InDoubtPart {
     sequence: i64,
     /// The sequence number of the empty part that settles it.
     settling_sequence: i64,
-    /// Whether the owner row has shown that the part was written.
+    /// Whether the owner row had the part when it was last seen. A failover can still undo that.
     is_written: bool,
     /// Whether the warning about the unknown outcome has been logged.
     is_logged: bool,
+}
+
+impl InDoubtPart {
+    /// Returns the empty part that settles this one.
+    fn settling_part(&self) -> Part {
+        let part = self.owner.part(&[]);
+        let previous = if self.is_written { Some(self.sequence) } else { part.previous };
+        Part { previous, sequence: self.settling_sequence, ..part }
+    }
+
+    /// Returns the sequence number by which the owner row would show that `is_written` is wrong.
+    fn contrary_sequence(&self) -> i64 {
+        if self.is_written { self.owner.last_sequence.load(SeqCst) } else { self.sequence }
+    }
 }
 
 impl<'a> Batcher<'a> {
@@ -412,11 +427,7 @@ impl<'a> Batcher<'a> {
         let count = self.settle_count.min(self.in_doubt_parts.len());
         let mut in_doubt_parts: Vec<_> = self.in_doubt_parts.drain(..count).collect();
         in_doubt_parts.sort_by(|a, b| a.owner.order().cmp(&b.owner.order()));
-        let empty_part = |in_doubt: &InDoubtPart| Part {
-            sequence: in_doubt.settling_sequence,
-            ..in_doubt.owner.part(&[])
-        };
-        let parts: Arc<[Part]> = in_doubt_parts.iter().map(empty_part).collect();
+        let parts: Arc<[Part]> = in_doubt_parts.iter().map(InDoubtPart::settling_part).collect();
         let unwritten_parts = match self.send(parts.clone(), &[], self.failure_instruments.as_ref()).await {
             Ok(unwritten_parts) => unwritten_parts,
             Err(fault) => {
@@ -456,17 +467,15 @@ impl<'a> Batcher<'a> {
             if let Some(unwritten) = unwritten_parts.iter_mut().find(|unwritten| unwritten.index == index) {
                 // The empty part was not written, and the owner row shows why.
                 let row = unwritten.owner_row.take();
-                let has_part_in_doubt = row
-                    .as_ref()
-                    .is_some_and(|row| row.is_claimed_by(part) && row.sequence == in_doubt.sequence);
-                if has_part_in_doubt && !in_doubt.is_written {
-                    // The part in doubt was written, but may not have reached the database's standbys. Send
-                    // one more empty part before confirming it: a successful write waits for them.
-                    in_doubt.owner.last_sequence.store(in_doubt.sequence, SeqCst);
-                    self.in_doubt_parts.insert(
-                        0,
-                        InDoubtPart { settling_sequence: new_sequence(), is_written: true, ..in_doubt },
-                    );
+                let is_contrary = row.as_ref().is_some_and(|row| {
+                    row.is_claimed_by(part) && row.sequence == in_doubt.contrary_sequence()
+                });
+                if is_contrary {
+                    // The part in doubt was written after all, or a failover has undone it. Only a successful
+                    // write waits for the standbys, so one more empty part must confirm that.
+                    let is_written = !in_doubt.is_written;
+                    self.in_doubt_parts
+                        .insert(0, InDoubtPart { settling_sequence: new_sequence(), is_written, ..in_doubt });
                     continue;
                 }
                 in_doubt.owner.end_unless_written(part, row);
@@ -486,13 +495,9 @@ impl<'a> Batcher<'a> {
         }
     }
 
-    /// Tests whether the database accepts commits, with a write to an owner row that does not exist. That
-    /// needs no shard and waits for no row lock. The numbers are arbitrary, but the two sequence numbers must
-    /// differ for the part to count as a write.
+    /// Tests whether the database accepts commits.
     async fn probe(&self) -> Result<(), Fault> {
-        let part =
-            Part { lease: "probe".into(), fence: 1, previous: Some(1), sequence: 2, ..Part::default() };
-        self.send([part].into(), &[], self.failure_instruments.as_ref()).await.map(drop)
+        self.send([Part::probe()].into(), &[], self.failure_instruments.as_ref()).await.map(drop)
     }
 
     /// Sends probes until one succeeds. Retrying real batches instead would shrink the batch limit, and a

@@ -7,7 +7,7 @@
 //! A sender queries the database only for a kind that is not cached yet. A task counts the waiting messages
 //! of each cached kind every few seconds, so a burst can exceed the limits.
 
-use super::Backend;
+use super::{Backend, failure_log::FailureLog};
 use crate::{
     StorageError, TARGET,
     database::{
@@ -241,13 +241,15 @@ impl Backend {
     }
 }
 
-/// Repeats a request, with backoff, until the database answers it.
+/// Repeats the lookup of a kind, with backoff, until the database answers it.
 async fn retry_until_answered<F: Future<Output = Result<bool, Fault>>>(request: impl Fn() -> F) -> bool {
     let mut pauses = retry_pauses();
+    let mut failures = FailureLog::default();
     loop {
-        match request().await {
-            Ok(answer) => return answer,
-            Err(_) => sleep(pauses.next_delay()).await,
+        let result = request().await.map_err(|fault| fault.why);
+        match failures.record("looking up the receiver of a message", result) {
+            Some(answer) => return answer,
+            None => sleep(pauses.next_delay()).await,
         }
     }
 }

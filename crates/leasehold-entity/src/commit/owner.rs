@@ -49,7 +49,7 @@ pub(crate) struct Owner {
     pub(crate) number: u64,
     /// The events and metrics of a shard. `None` for a checkpoint.
     handles: Option<ShardHandles>,
-    /// The sequence number of the owner's last part that wrote. 0 if there is none.
+    /// The sequence number of the owner's last write that the database has confirmed. 0 if there is none.
     pub(super) last_sequence: AtomicI64,
     /// Whether a part after `last_sequence` has an unknown outcome: it may have been written, or may still
     /// be.

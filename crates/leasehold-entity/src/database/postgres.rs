@@ -20,6 +20,7 @@ mod messages;
 mod queries;
 mod reads;
 mod revision;
+mod sessions;
 
 pub(crate) use functions::{install_sql, schema_of};
 
@@ -42,9 +43,10 @@ use leasehold::{
 };
 use leasehold_postgres::{
     Config,
-    extension::{Failure, Query, Session},
+    extension::{Failure, Query},
 };
 use md5::{Digest, Md5};
+use sessions::Session;
 use std::{
     borrow::Cow,
     sync::{Arc, Mutex},
@@ -267,6 +269,13 @@ impl Postgres {
         Ok(())
     }
 
+    /// Returns `session`, or another one while that cannot log in.
+    async fn session_for<'a>(&'a self, session: &'a Session) -> Result<&'a Session, Fault> {
+        // Commits come last, because every call waits for them.
+        let all = [&self.background, &self.reads, &self.commits];
+        session.or_stand_in(all).await.map_err(|failure| self.fault(failure))
+    }
+
     /// Sends a statement, and retries it after serialization failures, up to [`MAX_ATTEMPTS`] attempts.
     async fn send(
         &self,
@@ -310,16 +319,18 @@ impl Postgres {
     /// of the checked tables stays locked.
     async fn try_call(
         &self,
-        session: &Session,
+        own_session: &Session,
         function: &Function,
         values: &[&(dyn ToSql + Sync)],
     ) -> Result<Vec<Row>, CallFailure> {
+        let session = self.session_for(own_session).await?;
         if let Some(locks) = &function.locks
             && let Some(table) = locks.locked_table(session).await
         {
             return Err(self.table_fault(&table, "is locked by another transaction").into());
         }
-        let answer = self.call_behind_check(session, function, values).await;
+        let is_stand_in = !std::ptr::eq(session, own_session);
+        let answer = self.call_behind_check(session, is_stand_in, function, values).await;
         if let Some(locks) = &function.locks
             && answer.as_ref().is_err_and(|failure| failure.code == Some(SqlState::LOCK_NOT_AVAILABLE))
         {
@@ -334,12 +345,19 @@ impl Postgres {
     async fn call_behind_check(
         &self,
         session: &Session,
+        is_stand_in: bool,
         function: &Function,
         values: &[&(dyn ToSql + Sync)],
     ) -> Result<Vec<Row>, CallFailure> {
         let sent_at = Instant::now();
         let is_thorough = sent_at < *lock(&self.thorough_until);
-        let query = if is_thorough { &function.thorough } else { &function.cheap };
+        let query = if is_stand_in {
+            &function.unprepared
+        } else if is_thorough {
+            &function.thorough
+        } else {
+            &function.cheap
+        };
         let mut rows = self.send(session, query, values).await?;
         // The cheap check names no table, so it reports its failure as an empty name.
         let has_failed_cheap_check =

@@ -17,7 +17,7 @@ pub(crate) use start::{Applicant, Takeover};
 use super::{Kind, Shard, lease_store::Scope};
 use crate::{
     StorageError, TARGET,
-    commit::{health::Check, upkeep::Upkeep},
+    commit::{failure_log::FailureLog, health::Check, upkeep::Upkeep},
     database::{
         Database, Fault, group_of,
         rename::{kinds_of, unfinished_command},
@@ -207,7 +207,12 @@ impl Kind {
 
     /// Reports this check to `takeover_policy`. Takes the kind from `serving_group` if the policy says so,
     /// and this group replaces that one.
-    async fn take_over_if_due(&self, takeover_policy: &mut TakeoverPolicy, serving_group: &Layout) {
+    async fn take_over_if_due(
+        &self,
+        takeover_policy: &mut TakeoverPolicy,
+        serving_group: &Layout,
+        failures: &mut FailureLog,
+    ) {
         if self.settings.replacing.is_empty() {
             return;
         }
@@ -225,8 +230,15 @@ impl Kind {
                 "this group is now fit to serve, and takes its entities"
             );
             // After a failure, the next check tries again.
-            let _ = self.backend.database.assign(&self.name, &self.layout, Some(from)).await;
+            self.take_from(serving_group, failures).await;
         }
+    }
+
+    /// Tries to assign the kind to this group. Returns whether the request has succeeded.
+    async fn take_from(&self, other: &Layout, failures: &mut FailureLog) -> bool {
+        let result =
+            self.backend.database.assign(&self.name, &self.layout, Some(other.name().as_str())).await;
+        failures.record("taking a kind from another group", result.map_err(|fault| fault.why)).is_some()
     }
 
     /// How many consecutive checks must find `other` less fit before this group takes the kind from it.
@@ -237,12 +249,12 @@ impl Kind {
 
     /// Tries to assign the kind to this group again. `true` means only that the request succeeded; the next
     /// check reads which group has the kind.
-    async fn take_back_from(&self, other: &Layout) -> bool {
+    async fn take_back_from(&self, other: &Layout, failures: &mut FailureLog) -> bool {
         tracing::warn!(
             target: TARGET, kind = &*self.name, group = %self.layout.name(), from = %other.name(),
             "the group of these entities has no replica left that is fit to serve, so this group takes them back"
         );
-        self.backend.database.assign(&self.name, &self.layout, Some(other.name().as_str())).await.is_ok()
+        self.take_from(other, failures).await
     }
 
     /// Applies the kind's retirement to the shards that this replica leads. A shard's retirement cannot be
@@ -283,6 +295,8 @@ pub(super) async fn follow(kind: Weak<Kind>, takeover: Takeover, check: Check) {
     let mut pause = CHECK_EVERY;
     let mut less_fit_streak = 0;
     let mut takeover_policy = TakeoverPolicy::new(takeover);
+    let mut binding_failures = FailureLog::default();
+    let mut takeover_failures = FailureLog::default();
     loop {
         sleep(pause).await;
         pause = CHECK_EVERY;
@@ -299,9 +313,10 @@ pub(super) async fn follow(kind: Weak<Kind>, takeover: Takeover, check: Check) {
             }
             continue;
         };
-        // The error is not logged here: the lease store and the task in `lease_store` report the same
-        // failures.
-        let Ok(retirement) = kind.apply_assignment(&assignment).await else { continue };
+        let result = kind.apply_assignment(&assignment).await;
+        let Some(retirement) = binding_failures.record("checking the store of a kind", result) else {
+            continue;
+        };
         kind.update_shards(retirement.as_ref());
         let shards = kind.led_shards();
         verify_subscribed(&shards).await;
@@ -321,7 +336,7 @@ pub(super) async fn follow(kind: Weak<Kind>, takeover: Takeover, check: Check) {
             let required_streak = kind.checks_to_take_back(other, &takeover_policy);
             let should_take_back = fitness == Fitness::Absent || less_fit_streak >= required_streak;
             if should_take_back {
-                let has_succeeded = kind.take_back_from(other).await;
+                let has_succeeded = kind.take_back_from(other, &mut takeover_failures).await;
                 if has_succeeded {
                     // Check again at once, because calls are waiting.
                     pause = Duration::ZERO;
@@ -330,7 +345,7 @@ pub(super) async fn follow(kind: Weak<Kind>, takeover: Takeover, check: Check) {
             }
         }
         if let Some(serving_group) = serving_group {
-            kind.take_over_if_due(&mut takeover_policy, serving_group).await;
+            kind.take_over_if_due(&mut takeover_policy, serving_group, &mut takeover_failures).await;
         }
         if serving_group == Some(&kind.layout) {
             formers.find_rivals(&kind).await;

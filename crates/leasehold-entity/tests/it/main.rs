@@ -35,6 +35,8 @@ mod messages;
 #[cfg(feature = "_all-tests")]
 mod outages;
 mod own_failures;
+#[cfg(feature = "_all-tests")]
+mod partitions;
 mod progress;
 #[cfg(feature = "_all-tests")]
 mod proof;

@@ -112,6 +112,17 @@ async fn a_job_of_upkeep_that_is_refused_warns_once_and_makes_no_replica_unfit()
     }
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_check_of_the_kind_that_keeps_failing_keeps_warning() {
+    let cluster = Cluster::memory().await;
+    let (storage, _, sql) = in_memory(SystemTime::UNIX_EPOCH + MINUTE).await.unwrap();
+    let _agents = Agents::on::<false>(&cluster, storage, "a", &World::new(0), |host| host).await;
+    let (warnings, _captured) = crate::failures::logs::Warnings::capture();
+    sql(&["ALTER TABLE @lease_store RENAME COLUMN address TO other"]).unwrap();
+    sleep(2 * MINUTE).await;
+    assert_eq!(warnings.values("step"), [r#""checking the store of a kind""#; 2]);
+}
+
 #[cfg(feature = "_all-tests")]
 #[tokio::test]
 async fn a_history_that_may_only_grow_refuses_only_its_own_erasure() {

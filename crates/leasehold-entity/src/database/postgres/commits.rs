@@ -6,6 +6,7 @@
 
 use super::{CallFailure, Postgres, batch_index, functions::Variants, get, history, json_text, messages};
 use crate::database::{Fault, OwnerRow, PROCESS, Part, UnwrittenPart, history::count_erasures, millis};
+use leasehold_postgres::extension::Query;
 use std::{borrow::Cow, sync::Arc};
 use tokio_postgres::{Row, error::SqlState, types::ToSql};
 
@@ -16,6 +17,12 @@ const MAX_FAST_PATH_STATE_BYTES: usize = 1500;
 /// An empty array for the ids and the replies of *packs*, which are rows with several receipts. The functions
 /// keep these arguments for the replicas of release 0.1.6.
 const NO_PACKS: &[&str] = &[];
+
+/// A transaction that waits for the disk and the standbys, as a commit does, but changes no data. The server
+/// logs the lock of a row, and this is the weakest one.
+const LOGGED_TRANSACTION: &str = "SELECT CASE current_setting('synchronous_commit') \
+    WHEN 'off' THEN set_config('synchronous_commit', 'on', true) END \
+    FROM @owner LIMIT 1 FOR KEY SHARE SKIP LOCKED";
 
 /// The parallel arrays that `commit_batch` takes. Each `_parts` array gives the position of a row's part in
 /// the batch, counted from 1. NULL values delete a state or an alarm.
@@ -106,7 +113,13 @@ impl Postgres {
                 Err(failure) => return Err(failure.fault),
             }
         }
-        Ok(self.commit_batch(&parts).await?)
+        let unwritten_parts = self.commit_batch(&parts).await?;
+        // A probe writes no row, and so would succeed on a primary that has lost its synchronous standby.
+        if parts.iter().any(Part::is_probe) {
+            let query = Query::new(self.translate(LOGGED_TRANSACTION), &[], None);
+            self.send(self.session_for(&self.commits).await?, &query, &[]).await?;
+        }
+        Ok(unwritten_parts)
     }
 
     /// The general path, for any batch. Returns the parts that were not written.

@@ -218,6 +218,8 @@ pub(super) struct Variants {
 pub(super) struct Function {
     pub(super) cheap: Query,
     pub(super) thorough: Query,
+    /// The call behind the thorough check, for a session that keeps other functions prepared.
+    pub(super) unprepared: Query,
     /// The check for locks on the function's tables. `None` if it uses only the tables that all requests
     /// need.
     pub(super) locks: Option<LockCheck>,
@@ -308,7 +310,8 @@ impl<'a> Statement<'a> {
         Function {
             locks: LockCheck::new(extra_tables, access),
             cheap: Query::new(cheap, &self.types, index.map(|index| index + FUNCTIONS_PER_SESSION)),
-            thorough: Query::new(thorough, &self.types, index),
+            thorough: Query::new(thorough.clone(), &self.types, index),
+            unprepared: Query::new(thorough, &self.types, None),
         }
     }
 

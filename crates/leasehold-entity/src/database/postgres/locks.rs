@@ -4,7 +4,8 @@
 //! A session sends one request at a time, so all requests wait while one waits for a lock. So once an SQL
 //! function has timed out on a lock, further calls to it fail immediately until its tables are unlocked.
 
-use leasehold_postgres::extension::{Query, Session};
+use super::sessions::Session;
+use leasehold_postgres::extension::Query;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 /// How an SQL function accesses its tables, which determines the locks that block it.

@@ -70,7 +70,7 @@ impl Postgres {
     pub(super) async fn send_texts(&self, sql: String, values: &[String]) -> Result<Vec<Row>, CallFailure> {
         let query = Query::new(sql, &vec![Type::TEXT; values.len()], None);
         let values: Vec<_> = values.iter().map(|value| value as &(dyn ToSql + Sync)).collect();
-        self.send(&self.background, &query, &values).await
+        self.send(self.session_for(&self.background).await?, &query, &values).await
     }
 }
 

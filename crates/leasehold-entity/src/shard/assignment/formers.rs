@@ -5,6 +5,7 @@
 //! [`RosterEntry`], which is refreshed in the lease store until it is dropped.
 
 use crate::{
+    commit::failure_log::FailureLog,
     database::rename::kinds_of,
     shard::{Kind, UNKNOWN_SHARD_COUNT},
 };
@@ -25,6 +26,7 @@ pub(super) struct FormerGroups {
     /// The other groups that compete for the kind, by name. They may be unable to redirect their callers
     /// themselves.
     rivals: BTreeMap<String, Layout>,
+    announcement_failures: FailureLog,
 }
 
 impl FormerGroups {
@@ -53,8 +55,15 @@ impl FormerGroups {
         self.announced.retain(|_, announcement| Some(&announcement.successor) == serving_group);
         let Some(serving_group) = serving_group else { return };
         self.forget_empty_rivals(kind).await;
+        let mut result = Ok(());
         for name in kind.settings.replacing.iter().chain(self.rivals.keys()) {
-            let Ok(kinds) = kinds_of(&*kind.backend.database, name).await else { continue };
+            let kinds = match kinds_of(&*kind.backend.database, name).await {
+                Ok(kinds) => kinds,
+                Err(fault) => {
+                    result = Err(fault.why);
+                    continue;
+                }
+            };
             if !kinds.is_empty() {
                 // That group serves a kind again, this one or another, so its callers must not be redirected.
                 self.announced.remove(name);
@@ -64,11 +73,15 @@ impl FormerGroups {
                 continue;
             }
             let Ok(former) = Layout::new(name, UNKNOWN_SHARD_COUNT) else { continue };
-            if let Ok(entry) = successor::announce(&kind.node, &former, serving_group).await {
-                self.announced
-                    .insert(name.clone(), Announcement { successor: serving_group.clone(), _entry: entry });
+            match successor::announce(&kind.node, &former, serving_group).await {
+                Ok(entry) => {
+                    let announcement = Announcement { successor: serving_group.clone(), _entry: entry };
+                    self.announced.insert(name.clone(), announcement);
+                }
+                Err(error) => result = Err(error.to_string()),
             }
         }
+        self.announcement_failures.record("redirecting the callers of a former group", result);
     }
 
     /// Forgets the rivals that are known to have no replica left.

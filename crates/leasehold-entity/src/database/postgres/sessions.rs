@@ -1,0 +1,99 @@
+//! Lets the open sessions stand in for one that cannot log in, as on a server that is full, or behind a proxy
+//! that drains.
+
+use leasehold::store::{StoreError, driver::link::first_ok};
+use leasehold_postgres::{
+    Config,
+    extension::{self, Failure, Query},
+};
+use std::{
+    ptr,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
+    time::Duration,
+};
+use tokio_postgres::{Row, error::Severity, types::ToSql};
+
+/// How long a login may take before another session stands in.
+const LOGIN_HEAD_START: Duration = Duration::from_secs(1);
+
+/// A connection that is opened when it is needed, with what its requests have shown about it.
+pub(super) struct Session {
+    inner: extension::Session,
+    /// Whether the latest request has left the connection open.
+    is_open: AtomicBool,
+    /// Whether another session has stood in for the latest request.
+    has_stand_in: AtomicBool,
+}
+
+impl Session {
+    pub(super) fn new(config: &Config) -> Result<Self, StoreError> {
+        Ok(Self {
+            inner: extension::Session::new(config)?,
+            is_open: false.into(),
+            has_stand_in: false.into(),
+        })
+    }
+
+    pub(super) fn address(&self) -> Arc<str> {
+        self.inner.address()
+    }
+
+    /// Whether the address has `migrate=true`.
+    pub(super) fn migrates(&self) -> bool {
+        self.inner.migrates()
+    }
+
+    /// Makes the next query open a new connection.
+    pub(super) fn reconnect(&self) {
+        self.is_open.store(false, Relaxed);
+        self.inner.reconnect();
+    }
+
+    /// Sends a query once, and logs in first if necessary.
+    pub(super) async fn query(
+        &self,
+        query: &Query,
+        values: &[&(dyn ToSql + Sync)],
+    ) -> Result<Vec<Row>, Failure> {
+        let result = self.inner.query(query, values).await;
+        let is_open = match &result {
+            Ok(_) => true,
+            Err(Failure { refusal: Some(refusal), .. }) => refusal.parsed_severity() == Some(Severity::Error),
+            Err(_) => false,
+        };
+        self.is_open.store(is_open, Relaxed);
+        result
+    }
+
+    /// Returns the session for a request that is meant for this one. That is another of `all` if this one
+    /// cannot log in, or is slow to. Prepared statements must not be sent there.
+    ///
+    /// The session that stands in must answer first, because it may have fallen silent unnoticed. The login
+    /// goes on meanwhile.
+    pub(super) async fn or_stand_in<'a>(&'a self, all: [&'a Self; 3]) -> Result<&'a Self, Failure> {
+        if self.is_open.load(Relaxed) {
+            return Ok(self);
+        }
+        let mut sessions = vec![self];
+        sessions.extend(all.into_iter().filter(|session| session.is_open.load(Relaxed)));
+        if sessions.len() == 1 {
+            return Ok(self);
+        }
+
+        let head_start = if self.has_stand_in.load(Relaxed) { Duration::ZERO } else { LOGIN_HEAD_START };
+        let pings = sessions.into_iter().map(Self::ping).collect();
+        // Each failure counts as a refusal, so that the first is reported: usually that of the login.
+        let result = Box::pin(first_ok(head_start, pings, |_| true)).await.unwrap_or(Ok(self));
+        self.has_stand_in.store(result.as_ref().is_ok_and(|session| !ptr::eq(*session, self)), Relaxed);
+        // The caller's own request has not been sent.
+        result.map_err(|failure| Failure { is_unknown: false, refusal: None, ..failure })
+    }
+
+    async fn ping(&self) -> Result<&Self, Failure> {
+        self.query(&Query::new("SELECT".into(), &[], None), &[]).await?;
+        Ok(self)
+    }
+}
