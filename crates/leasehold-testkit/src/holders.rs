@@ -184,10 +184,13 @@ impl SlowAnswers {
             holder.run(store).await
         };
         let mut terms: FuturesUnordered<_> = (0..self.leases).map(hold).collect();
+        tokio::select! {
+            _ = acquired.acquire_many(self.leases) => {}
+            Some(cause) = terms.next() => panic!("lost before any fault: {cause:?}"),
+        }
         let start = BootClock.now();
 
         let faults = async {
-            drop(acquired.acquire_many(self.leases).await);
             proxy.latency(Direction::Down, self.latency);
             sleep(self.lasts).await;
             proxy.heal();
