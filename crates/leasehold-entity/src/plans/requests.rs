@@ -195,6 +195,9 @@ impl<'a, O: Observer> Requests<'a, O> {
         ok(database::group_of(&*self.database, "k").await);
         self.check("assign", LOOKUP).await;
 
+        ok(self.database.commit([Part::probe()].into()).await);
+        self.check("probe", LOOKUP).await;
+
         let checkpoint = || Part {
             kind: CHECKPOINT.into(),
             lease: "5 checkpoint".into(),
