@@ -44,5 +44,6 @@ pub(crate) struct Inviter {
     /// How long an invited replica may take to appear in the roster.
     pub(crate) timeout: Duration,
     /// Limits hedging: proposing the handoff to another member while an earlier proposal is unanswered.
-    pub(crate) hedging: Hedging,
+    /// With `None`, a further member is asked whenever a turn ends, as in an election.
+    pub(crate) hedging: Option<Hedging>,
 }

@@ -27,6 +27,7 @@ mod succession;
 mod warm_up;
 mod warm_up_pool;
 mod warmer;
+mod warmth_query;
 
 pub use builder::{ElectError, ElectionBuilder};
 pub use elector::{LeaderElector, LeaderGuard};
@@ -35,7 +36,7 @@ pub use leader::Leader;
 pub(crate) use lifecycle::Involvement;
 pub(crate) use pacer::Pacer;
 pub(crate) use warm_up::{WarmUp, WarmUpObserver, WarmUpProgress};
-pub(crate) use warm_up_pool::WarmUpPool;
+pub(crate) use warm_up_pool::{FirstWarmUps, UnreadyGuard, WarmUpPool};
 pub(crate) use warmer::{StandbyMode, WarmerMsg};
 
 use crate::{
@@ -60,7 +61,7 @@ use candidate::{CampaignMsg, Candidate, Fitness};
 use flapping::{Changes, Flapping};
 use handoffs::PreferenceCheck;
 use leasehold_core::{
-    Candidacy, EndReason, Fence, LeaseRecord, Message, ReplicaId,
+    Candidacy, EndReason, Fence, LeaseRecord, Message, Predecessor, ReplicaId,
     backoff::Backoff,
     campaign::Defeat,
     driver::link::backoff,
@@ -173,6 +174,8 @@ pub(crate) struct ElectionState {
     lease_watch: Option<LeaseWatch>,
     /// Requests from other processes to follow the progress of handoffs, queued until this replica leads.
     early_follow_requests: Vec<Message>,
+    /// The leader that waits for its warm-up, and wants to know when this replica is warm.
+    querying_leader: Option<ReplicaId>,
     /// Identifies this election's subscription to messages from other replicas.
     subscription_id: u64,
     lifecycle: Lifecycle,
@@ -233,6 +236,7 @@ impl Actor for ElectionActor {
             leader_changes: Changes::default(),
             lease_watch: None,
             early_follow_requests: Vec::new(),
+            querying_leader: None,
             subscription_id: seed::fresh(),
             lifecycle: Lifecycle::Running,
             lifecycle_alarm,
@@ -372,7 +376,8 @@ impl ElectionState {
         Some(self.succession.warmer.as_ref()?.is_warm())
     }
 
-    /// Tells the candidate whether this replica is warm, and the warmer whether it is standing by.
+    /// Tells the candidate and a leader that has asked whether this replica is warm, and the warmer whether
+    /// it is standing by.
     fn sync_warm_state(&mut self) {
         let Some(is_warm) = self.is_warm() else { return };
         let mut is_standing_by = false;
@@ -382,6 +387,11 @@ impl ElectionState {
         }
         if let Some(warmer) = &mut self.succession.warmer {
             warmer.reconcile(is_standing_by);
+        }
+
+        let can_take_over = is_warm && is_standing_by && self.args.health.is_fit();
+        if can_take_over && let Some(leader) = self.querying_leader.take() {
+            warmth_query::send(&self.args.ctx, &self.args.options.name, leader, warmth_query::REPLY);
         }
     }
 
@@ -595,7 +605,7 @@ impl ElectionState {
     /// the succession.
     fn new_term(&mut self, me: &ActorRef<ElectionMsg>, claim: ClaimState) -> Term {
         let fence = claim.grant.fence();
-        let warmth = self.succession.take_warmed();
+        let warmth = self.succession.take_warmed(claim.predecessor == Predecessor::None);
         let takeover_trace = self.succession.on_acquired(&claim, &warmth);
 
         let election = me.clone();

@@ -68,6 +68,8 @@ struct Checks {
     monitors: Arc<Monitors>,
     /// Whether another replica could take over. Only a group without another active member clears this.
     has_successor: watch::Sender<bool>,
+    /// Whether this member of a group leaves vacant shards to the others, because its warm-ups have failed.
+    is_on_probation: watch::Sender<bool>,
     /// Limits the concurrent handoffs to [`MAX_HANDOFFS`].
     handoffs: Arc<Semaphore>,
 }
@@ -102,7 +104,14 @@ impl Health {
     fn from_parts(network: Option<Network>, dependencies: Vec<Check>, handoffs: Arc<Semaphore>) -> Self {
         let dependencies = watch::Sender::new(dependencies);
         let has_successor = watch::Sender::new(true);
-        Self(Arc::new(Checks { network, dependencies, monitors: Arc::default(), has_successor, handoffs }))
+        Self(Arc::new(Checks {
+            network,
+            dependencies,
+            monitors: Arc::default(),
+            has_successor,
+            is_on_probation: watch::Sender::new(false),
+            handoffs,
+        }))
     }
 
     /// Returns a copy of the network checks, for replicas that check each other's reachability through
@@ -189,6 +198,14 @@ impl Health {
         self.0
             .has_successor
             .send_if_modified(|current_value| std::mem::replace(current_value, new_value) != new_value);
+    }
+
+    pub(crate) fn is_on_probation(&self) -> bool {
+        *self.0.is_on_probation.borrow()
+    }
+
+    pub(crate) fn set_on_probation(&self, new_value: bool) {
+        self.0.is_on_probation.send_replace(new_value);
     }
 
     /// Resolves after the next change since this call.

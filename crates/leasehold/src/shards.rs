@@ -68,8 +68,8 @@
 //! | a member's terms expire, and a member without expired terms takes over | this counts as one of the three failures above, at most once per ttl | as above |
 //! | a member has crashed twice in a row under one id. A crash counts for 20 to 30 minutes, or until an orderly stop | it starts in quarantine | as above; after about a minute if it and others in quarantine are half of the members |
 //! | the warm-up for a move fails, or is too slow | the holder offers another shard of about that load. With the weight 0, it asks another member | with the term |
-//! | warm-ups of three different shards fail in a row on a member | quarantine, and again after each further failure | after 1 minute, or a success. When another member leaves, it is suspended for 30 s, or up to 5 minutes while warm-ups run |
-//! | three such warm-ups are cancelled after two fifths of [`move_within`](ShardsBuilder::move_within), while no member leaves | `status` and a metric say so. A quarantine follows only if the others could balance or drain without this member | as above |
+//! | warm-ups of three different shards fail in a row on a member | quarantine, and again after each further failure | after 1 minute, or a success. When another member leaves, it is suspended for 30 s, or up to 5 minutes while warm-ups run. For 3 minutes afterwards, the member gets moves, but leaves vacant shards to the others |
+//! | three such warm-ups are cancelled after two fifths of [`move_within`](ShardsBuilder::move_within), while no member leaves | the same, because a slow warm-up looks like one that hangs | as above |
 //! | three holders of a shard die in a row | with [`pause_after_crashes`](ShardsBuilder::pause_after_crashes), the shard stays vacant | after a ttl and 15 to 30 s, doubling up to 16 minutes |
 //! | two standbys of a shard in a row are lost within two minutes each | with that setting and [`keep_warm`](ShardsBuilder::keep_warm), the members that saw it stand by cold | after 16 minutes |
 //!

@@ -36,7 +36,7 @@ pub(crate) use elected::{ElectedWorker, WorkerPhase};
 pub(crate) use forest::{Role, Root, WalkBudget};
 pub(crate) use interception::Interceptor;
 pub use interception::{Gate, Intercepted};
-pub(crate) use leadership::{Leadership, WarmUpOutput, Warmth};
+pub(crate) use leadership::{Leadership, PendingWarmUp, WarmUpOutput, Warmth};
 pub use notice::{Notice, Pulse};
 pub(crate) use pacer::paced;
 pub use panic::panic_text;

@@ -6,9 +6,8 @@
 //! one hedge at a time may therefore be a *guess*, which is sent without evidence that another member is
 //! quicker. All other hedges need such evidence.
 //!
-//! With the group's option `keep_warm`, one member for each shard, its *standby*, warms up in advance.
-//! Warm-up times are then not comparable, so a [fixed delay](Hedging::with_fixed_delay) replaces the
-//! evidence.
+//! A group with `keep_warm` has no such limits, because a *standby*, which has warmed up in advance, is ready
+//! without a load. Its shards leave as elections do.
 
 use leasehold_core::{ReplicaId, sync::lock};
 use std::{
@@ -45,8 +44,6 @@ pub(crate) struct Hedging {
     guess_permit: Arc<Semaphore>,
     /// Whether the recipient of any hedge was ready before a member that was asked earlier.
     has_hedge_won: Arc<AtomicBool>,
-    /// With `keep_warm`, the age from which a proposal is late, estimated from this replica's own warm-ups.
-    late_after: Option<Duration>,
 }
 
 /// What the leaving replica has observed of one other member.
@@ -75,19 +72,11 @@ impl Default for Hedging {
             members: Arc::default(),
             guess_permit: Arc::new(Semaphore::new(1)),
             has_hedge_won: Arc::default(),
-            late_after: None,
         }
     }
 }
 
 impl Hedging {
-    /// Creates the state for a group with `keep_warm`, which hedges only after `late_after` and never
-    /// guesses. A warm standby wins every race, so judging by speed would pile the shards up on the old
-    /// members during a deploy.
-    pub(crate) fn with_fixed_delay(late_after: Duration) -> Self {
-        Self { late_after: Some(late_after + TOLERANCE), ..Self::default() }
-    }
-
     /// Records that `member` is the first to be asked for a shard. It is [busy](Self::is_busy) until the
     /// guard is dropped.
     pub(crate) fn add_first_choice(&self, member: &ReplicaId) -> BusyGuard {
@@ -113,7 +102,7 @@ impl Hedging {
     }
 
     /// Returns whether a proposal is late by comparison: a member that is not busy has finished even its
-    /// slowest warm-up in less than `proposal_age`, by more than [`TOLERANCE`]. Not used with `keep_warm`.
+    /// slowest warm-up in less than `proposal_age`, by more than [`TOLERANCE`].
     fn is_late(&self, proposal_age: Duration) -> bool {
         let is_quicker = |member: &Member| {
             member.slowest_warm_up.is_some_and(|warm_up_time| warm_up_time + TOLERANCE < proposal_age)
@@ -128,27 +117,17 @@ impl Hedging {
         let is_urgent = |warm_up_time| {
             time_left <= warm_up_time * RESERVED_WARM_UPS + RESERVED_TIME || proposal_age >= MAX_HEDGE_DELAY
         };
-        if let Some(late_after) = self.late_after {
-            // The times of other members are ignored with `keep_warm`, so only `RESERVED_TIME` is reserved.
-            return proposal_age > late_after && is_urgent(Duration::ZERO);
-        }
-
         let max_warm_up_time = lock(&self.members).values().filter_map(|member| member.slowest_warm_up).max();
         self.is_late(proposal_age) && max_warm_up_time.is_some_and(is_urgent)
     }
 
-    /// Returns whether `member` appears hung. With `keep_warm`, its proposal only has to be older than
-    /// `late_after`. Otherwise all of the following must hold:
+    /// Returns whether `member` appears hung. All of the following must hold:
     ///
     /// * The proposal is [late](Self::is_late).
     /// * The member has not warmed up for any shard.
     /// * At least half of the observed members have warmed up, or a hedge has won. Without that evidence, the
     ///   quick members may just have had small shards.
     pub(crate) fn appears_hung(&self, member: &ReplicaId, proposal_age: Duration) -> bool {
-        if let Some(late_after) = self.late_after {
-            return proposal_age > late_after;
-        }
-
         let is_late = self.is_late(proposal_age);
         let members = lock(&self.members);
         let warmed_up_count = members.values().filter(|member| member.has_warmed_up()).count();
@@ -158,10 +137,10 @@ impl Hedging {
         is_late && is_outlier && !has_warmed_up
     }
 
-    /// Takes the permit to hedge without evidence. Returns `None` if another shard has it, if a hedge has
-    /// already won, or if the group uses `keep_warm`.
+    /// Takes the permit to hedge without evidence. Returns `None` if another shard has it, or if a hedge has
+    /// already won.
     pub(crate) fn try_guess(&self) -> Option<OwnedSemaphorePermit> {
-        if self.has_hedge_won.load(Relaxed) || self.late_after.is_some() {
+        if self.has_hedge_won.load(Relaxed) {
             return None;
         }
         self.guess_permit.clone().try_acquire_owned().ok()

@@ -1,8 +1,8 @@
 //! The builder of an [`Election`], which validates the settings and starts the election actor.
 
 use super::{
-    Election, ElectionActor, ElectionArgs, ElectionMsg, Health, Pacer, Position, WarmUp, WarmUpPool,
-    handle::Observations,
+    Election, ElectionActor, ElectionArgs, ElectionMsg, FirstWarmUps, Health, Pacer, Position, WarmUp,
+    WarmUpPool, WarmerMsg, handle::Observations,
 };
 use crate::{
     acquisition::AcquireOptions,
@@ -51,7 +51,8 @@ pub struct ElectionBuilder {
     name: Result<LeaseName, NameError>,
     options: LeaseOptions,
     warm_up: Option<WarmUp>,
-    /// Set only if `keep_warm` is on.
+    keeps_warm: bool,
+    /// The pool of the shard's group, if that keeps warm.
     warm_up_pool: Option<WarmUpPool>,
     preference: Option<Preference>,
     health: Option<Health>,
@@ -92,6 +93,7 @@ impl ElectionBuilder {
             name,
             options,
             warm_up: None,
+            keeps_warm: false,
             warm_up_pool: None,
             preference: None,
             health: None,
@@ -133,7 +135,7 @@ impl ElectionBuilder {
         Self { options, warm_up, group: Some(ShardGroup { supervisor: group, pacer }), ..self }
     }
 
-    /// Turns `keep_warm` on with a pool that several elections may share, or off with `None`.
+    /// Makes the election of a shard keep warm, if its group has a pool.
     pub(crate) fn with_warm_up_pool(self, warm_up_pool: Option<WarmUpPool>) -> Self {
         Self { warm_up_pool, ..self }
     }
@@ -232,26 +234,25 @@ impl ElectionBuilder {
     /// * A failed warm-up is logged, and retried with a backoff from 1 s to 60 s.
     /// * A warm-up times out after 10 minutes. Each timeout doubles the limit for the next attempt.
     ///
+    /// # Deploys
+    /// Stop an old replica only when the new one has [warmed up](Election::warmed_up).
+    ///
     /// # If the lease becomes vacant before this replica is warm
     /// Whatever its priority, this replica waits before it requests the lease, so that a warm candidate can
-    /// win. It waits 2 s, or longer on a store that is slow to report changes. An outage of the store adds up
-    /// to 10 s. As an exception, a newly started election takes a free lease at once, and starts *cold*, that
-    /// is, without a warm-up result.
+    /// win. It waits 2 s, or longer on a store that is slow to report changes. As an exception, a newly
+    /// started election takes a free lease at once.
     ///
-    /// If a term begins during a warm-up, the worker waits for the result, except in these cases:
+    /// If this replica wins, its worker waits for the warm-up. As soon as another candidate is warm, the lease
+    /// is handed to that one, and the worker never starts. The worker starts *cold*, that is, without a
+    /// result, in these cases:
     ///
-    /// * The warm-up fails. The worker starts cold.
-    /// * The warm-up appears hung. The worker starts cold.
+    /// * The term is the very first of the lease.
+    /// * The warm-up fails or times out, or the one before it has timed out.
     /// * The term is asked to stop. An actor starts cold, whereas the future of [`lead`](Self::lead) never
     ///   runs.
-    ///
-    /// A warm-up appears hung after twice the duration of the slowest recent one, but no sooner than after a
-    /// minute. For example, if the slowest took 45 s, the limit is 90 s. Only this election's last eight
-    /// successful warm-ups on this replica count.
-    pub fn keep_warm(self, enabled: bool) -> Self {
-        // An election has no setting for the duration of a warm-up, so the pool's own minimum applies.
-        let expected_duration = Duration::ZERO;
-        self.with_warm_up_pool(enabled.then(|| WarmUpPool::new(expected_duration)))
+    pub const fn keep_warm(mut self, enabled: bool) -> Self {
+        self.keeps_warm = enabled;
+        self
     }
 
     /// Starts the election, and runs `work` whenever this replica leads.
@@ -401,7 +402,14 @@ impl ElectionBuilder {
         let name = self.name.map_err(ConfigError::from)?;
         let ctx = self.node.context();
         let settings = self.options.settings(ctx)?;
-        if self.warm_up_pool.is_some() && self.warm_up.is_none() {
+        let mut warm_up_pool = self.warm_up_pool;
+        let mut unready_guard = None;
+        if self.keeps_warm && self.warm_up.is_some() {
+            // An election has no setting for the duration of a warm-up, so the pool's own minimum applies.
+            let (pool, guard) = WarmUpPool::start(ctx, &name, Duration::ZERO);
+            warm_up_pool = Some(pool);
+            unready_guard = Some(guard);
+        } else if self.keeps_warm {
             tracing::warn!(
                 lease = %name,
                 "`keep_warm` does nothing without `warm_up`, so each term starts cold"
@@ -439,6 +447,7 @@ impl ElectionBuilder {
             None => factory,
         };
 
+        let first_warm_ups = FirstWarmUps::of(warm_up_pool.as_ref());
         let args = ElectionArgs {
             ctx,
             options,
@@ -450,7 +459,7 @@ impl ElectionBuilder {
             position: position_tx,
             leader: leader_tx,
             warm_up: self.warm_up,
-            warm_up_pool: self.warm_up_pool,
+            warm_up_pool,
             preference: self.preference,
             health,
             last_end: last_end.clone(),
@@ -462,13 +471,21 @@ impl ElectionBuilder {
         };
 
         // The election begins only after its handle exists, so that it can always be stopped.
-        let observations = Observations { standings: standings_rx, position: position_rx, leader: leader_rx };
+        let observations = Observations {
+            standings: standings_rx,
+            position: position_rx,
+            leader: leader_rx,
+            first_warm_ups,
+        };
         let mut election =
             Election::new(&self.node, name, actor.clone(), observations, max_teardown_time, last_end);
         election.worker = worker;
         if !is_shard {
             // Warn if the user drops the handle right away, which stops the election.
             election.early_drop = EarlyDrop::from_now();
+        }
+        if let Some(guard) = unready_guard {
+            let _ = actor.cast(WarmerMsg::KeepUnready(guard).into());
         }
         let _ = actor.cast(ElectionMsg::Begin);
         Ok(election)

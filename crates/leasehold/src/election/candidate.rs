@@ -1,8 +1,9 @@
 //! One campaign of an election. The candidate waits in the *roster*, the store's ordered list of candidates,
 //! and requests the lease when it is vacant.
 //!
-//! Two kinds of replica delay their request to give the other candidates a head start: an *unfit* one, which
-//! fails a health check, and a *cold* one, which uses `keep_warm` but has no warm-up result yet.
+//! Three kinds of replica delay their request to give the other candidates a head start: an *unfit* one,
+//! which fails a health check; a *cold* one, which uses `keep_warm` but has no warm-up result yet; and a
+//! member of a group that is on *probation*, because its warm-ups have failed.
 
 use super::pacer::Pacer;
 use crate::{
@@ -30,9 +31,6 @@ const MIN_HEAD_START: Duration = Duration::from_secs(2);
 /// The head start in *strides*, the time that one candidate needs to notice a release and acquire the lease.
 /// Candidates go in roster order, so those ranked behind this replica need several strides for their turn.
 const HEAD_START_STRIDES: u32 = 4;
-/// The extra head start after an outage, when a warm candidate may still be in a hung read or the backoff
-/// after it.
-const OUTAGE_HEAD_START: Duration = Duration::from_secs(10);
 /// If an outage lasts this long, a cold candidate sends its request anyway, so that its campaign reports the
 /// error.
 const READ_RETRY_LIMIT: Duration = Duration::from_secs(30);
@@ -248,7 +246,8 @@ impl Candidate {
         let request = self.acquisition.request(is_new_attempt, floor, AcquireMode::Plain, done);
 
         let is_unfit = self.is_unfit();
-        let should_delay = is_new_attempt && (is_unfit || self.may_have_warmer_rival());
+        let should_delay =
+            is_new_attempt && (is_unfit || self.is_on_probation() || self.may_have_warmer_rival());
         if should_delay {
             let alarm = self.head_start_alarm(is_unfit);
             self.delayed_request = Some(Box::new(DelayedRequest { request, _alarm: alarm }));
@@ -265,6 +264,11 @@ impl Candidate {
         let mut alarm = Alarm::with_callback(move || mailbox.call(CampaignMsg::HeadStartOver));
         let length = MIN_HEAD_START.max(ctx.stride() * HEAD_START_STRIDES);
 
+        if self.is_on_probation() {
+            // The other members may not campaign before they have seen that the holder is gone.
+            ctx.set_alarm(&mut alarm, ctx.now().after(length.max(options.timing.ttl())));
+            return alarm;
+        }
         let keeps_warm = self.fitness.is_warm.is_some();
         if !keeps_warm || !self.fitness.health.has_successor() {
             ctx.set_alarm(&mut alarm, ctx.now().after(length));
@@ -273,7 +277,6 @@ impl Candidate {
 
         let head_start = HeadStart {
             length,
-            outage_extension: OUTAGE_HEAD_START.min(options.timing.ttl()),
             // A group reports an outage itself, so its shards need not send a request to surface the error.
             read_retry_limit: if self.is_shard() { Duration::MAX } else { READ_RETRY_LIMIT },
             is_standing_by: self.is_standing_by(),
@@ -303,6 +306,13 @@ impl Candidate {
             return true;
         }
         is_new && health.is_unproven() && health.witnesses().is_some_and(Witnesses::has_peers)
+    }
+
+    /// Returns whether this replica should leave a vacant shard to the other members. Its first request is not
+    /// delayed, because that enters it into the roster for a move.
+    fn is_on_probation(&self) -> bool {
+        let health = &self.fitness.health;
+        self.lease_watch.is_some() && health.is_on_probation() && health.has_successor()
     }
 
     /// Returns whether this replica is cold and another candidate may be warm. For a shard, this applies even
@@ -363,10 +373,9 @@ impl Candidate {
 ///
 /// The head start begins only when a read shows the lease as vacant. Otherwise it could elapse during an
 /// outage of the store. The former leader, which is cold after its term, would then race the warm standby.
+/// A standby that is slower than the head start still gets the lease, by a handoff.
 struct HeadStart {
     length: Duration,
-    /// The extra time after an outage.
-    outage_extension: Duration,
     /// How long failed reads are retried.
     read_retry_limit: Duration,
     /// If false, the election is new, and waits only if the previous term expired or crashed.
@@ -391,9 +400,7 @@ impl HeadStart {
         };
 
         if self.is_standing_by || matches!(predecessor, Predecessor::Expired(_) | Predecessor::Crashed(_)) {
-            // Reads that were this slow, or had to be retried, are taken as a sign of an outage.
-            let follows_outage = started_at.elapsed() >= self.length;
-            sleep(if follows_outage { self.length + self.outage_extension } else { self.length }).await;
+            sleep(self.length).await;
         }
     }
 }

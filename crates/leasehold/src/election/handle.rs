@@ -1,6 +1,6 @@
 //! The handle of a running election.
 
-use super::{ElectionMsg, Leader, SuccessionMsg};
+use super::{ElectionMsg, FirstWarmUps, Leader, SuccessionMsg};
 use crate::{
     departure::{Departure, Successors},
     handoff::{HandOffError, Handover, Progress, Requester},
@@ -94,6 +94,7 @@ pub(super) struct Observations {
     pub(super) standings: Standings,
     pub(super) position: watch::Receiver<Position>,
     pub(super) leader: watch::Receiver<Option<Leader>>,
+    pub(super) first_warm_ups: FirstWarmUps,
 }
 
 impl Election {
@@ -181,6 +182,35 @@ impl Election {
     #[must_use]
     pub fn position(&self) -> watch::Receiver<Position> {
         self.observations.position.clone()
+    }
+
+    /// Returns whether this replica has [warmed up](Self::warmed_up) since it started the election. Once this
+    /// is `true`, it stays so.
+    #[must_use]
+    pub fn has_warmed_up(&self) -> bool {
+        self.observations.first_warm_ups.have_ended()
+    }
+
+    /// Waits until this replica has warmed up since it started the election. A deploy should wait for this
+    /// before it stops the next replica. The endpoint `/readyz` of `leasehold-otel` does so.
+    ///
+    /// The future resolves when the first warm-up has succeeded or failed, when the first term needs none, or
+    /// when the election has ended. It resolves after 10 minutes at the latest, and at once without
+    /// [`keep_warm`](crate::ElectionBuilder::keep_warm). So it does not promise that a result exists.
+    ///
+    /// ```
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> Result<(), leasehold::BoxError> {
+    /// # let node = leasehold::Node::connect("memory:").await?;
+    /// # let load_prices = || async { Ok::<_, leasehold::BoxError>(vec![3_u32, 5, 8]) };
+    /// let election = node.election("prices").warm_up(load_prices).keep_warm(true).campaign().await?;
+    /// election.warmed_up().await;
+    /// assert!(election.has_warmed_up());
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub fn warmed_up(&self) -> impl Future<Output = ()> + Send + use<> {
+        self.observations.first_warm_ups.clone().wait()
     }
 
     /// Returns the ordered stream of changes in the lease's status, across all terms of this election.

@@ -1,11 +1,14 @@
-//! The triggers of a handoff: a request from this process or another, a candidate of higher priority, or a
-//! failed health check. The *holder*, the actor that runs the current term, carries the handoff out.
+//! The triggers of a handoff: a request from this process or another, a candidate of higher priority, a
+//! warm candidate while the worker waits for its warm-up, or a failed health check. The *holder*, the actor
+//! that runs the current term, carries the handoff out.
 //!
 //! This module also routes the messages of other processes. A *follower* is a process that wants progress
 //! reports on all handoffs of a term. A *stay* is the time after a requested handoff in which priorities are
 //! ignored, so that they do not undo it. The *roster* is the store's list of candidates.
 
-use super::{ElectionArgs, ElectionMsg, ElectionState, Phase, message_alarm, succession::ShouldAcquire};
+use super::{
+    ElectionArgs, ElectionMsg, ElectionState, Phase, message_alarm, succession::ShouldAcquire, warmth_query,
+};
 use crate::{
     client::messenger::MessengerMsg,
     handoff::{Handover, Progress, Requester},
@@ -34,6 +37,8 @@ use tokio::{task::JoinSet, time::sleep};
 const MAX_EARLY_FOLLOW_REQUESTS: usize = 16;
 /// How long a handoff to a preferred candidate may take. It is not urgent.
 const PREFERRED_HANDOFF_TIMEOUT: Duration = Duration::from_secs(60);
+/// How long a handoff to a warm candidate may take. Usually, neither side has anything to load or to finish.
+const WARM_HANDOFF_TIMEOUT: Duration = Duration::from_secs(10);
 /// The shortest interval between two reads of the roster in [`spawn_ring_updates`].
 const RING_UPDATE_INTERVAL: Duration = Duration::from_secs(4);
 /// On a store that is slow to report changes, the interval is this many times the store's `wake_up` delay.
@@ -71,12 +76,36 @@ impl ElectionState {
                 request::decode(&message).map(|request| self.on_remote_request(&message, request))
             }
             follow::FOLLOW => follow::decode(&message).map(|()| self.on_follow_request(&message)),
+            warmth_query::QUERY => {
+                self.querying_leader = Some(message.from);
+                return false;
+            }
+            warmth_query::REPLY => {
+                self.on_warm_candidate(message.from);
+                return false;
+            }
             _ => return self.on_encoded_handoff_message(message),
         };
         if let Err(why) = result {
             telemetry::message_unreadable(&message, &why);
         }
         false
+    }
+
+    /// Hands over to a candidate that is warm, if the worker still waits for its own warm-up.
+    fn on_warm_candidate(&self, candidate: ReplicaId) {
+        if self.succession.warmer.as_ref().is_some_and(|warmer| warmer.on_warm_candidate()) {
+            let ask = Ask {
+                reason: format!("{candidate} is warm, and this replica is not").into(),
+                to: To::Replica(candidate),
+                within: WARM_HANDOFF_TIMEOUT,
+                otherwise: Otherwise::LeadOn,
+                stay: Duration::ZERO,
+                by: self.args.ctx.replica.as_str().into(),
+                trace: TraceContext::NONE,
+            };
+            self.hand_off(ask, Requester::nobody());
+        }
     }
 
     /// Decodes and handles a message between a leader and a candidate.

@@ -108,11 +108,7 @@ impl Lifecycle {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{
-        departure::{Hedging, Inviter},
-        stop_plan::StopPlan,
-        support::reply::Callback,
-    };
+    use crate::{departure::Inviter, stop_plan::StopPlan, support::reply::Callback};
     use std::time::Duration;
 
     const SECOND: Duration = Duration::from_secs(1);
@@ -131,10 +127,7 @@ mod tests {
     }
 
     fn no_successors() -> Successors {
-        Successors::Named(
-            Vec::new(),
-            Inviter { invite: Callback::new(drop), timeout: SECOND, hedging: Hedging::default() },
-        )
+        Successors::Named(Vec::new(), Inviter { invite: Callback::new(drop), timeout: SECOND, hedging: None })
     }
 
     #[test]

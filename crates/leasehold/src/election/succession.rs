@@ -196,13 +196,13 @@ impl Succession {
     }
 
     /// Takes the result of the warm-up, for a term that begins now.
-    pub(super) fn take_warmed(&mut self) -> Warmth {
-        self.warmer.as_deref_mut().map_or(Warmth::Cold, Warmer::on_term_begun)
+    pub(super) fn take_warmed(&mut self, is_first_term: bool) -> Warmth {
+        self.warmer.as_deref_mut().map_or(Warmth::Cold, |warmer| warmer.on_term_begun(is_first_term))
     }
 
     /// Records that this replica has acquired the lease, and sets `start_span`. If the worker has a startup
-    /// phase, also tells the state machine. Returns the trace of the takeover, which is empty without a
-    /// handoff.
+    /// phase or waits for its warm-up, also tells the state machine. Returns the trace of the takeover, which
+    /// is empty without a handoff.
     pub(super) fn on_acquired(&mut self, claim: &ClaimState, warmth: &Warmth) -> TraceContext {
         let fence = claim.grant.fence();
         let traces = &self.ctx.traces;
@@ -215,13 +215,14 @@ impl Succession {
         let is_warm =
             matches!(warmth, Warmth::Warm(_)) || (self.warmer.is_none() && self.machine.handoff().is_some());
         start_span.record("fence", integer(fence.get())).record("warm", is_warm);
-        if matches!(warmth, Warmth::Pending(_)) {
+        let is_warming = matches!(warmth, Warmth::Pending(_));
+        if is_warming {
             start_span.record("warming", true);
         }
         self.start_span = Some(start_span);
         self.trace = TraceContext::NONE;
 
-        if self.has_startup_phase {
+        if self.has_startup_phase || is_warming {
             let actions = self.machine.acquired(self.ctx.now(), fence);
             self.perform(actions);
         }

@@ -1,42 +1,80 @@
-//! Limits how many standby warm-ups run at once, and learns how long they usually take. The elections of a
-//! group share one pool, and any other election has its own.
+//! What the warm-ups of a replica that keeps warm have in common: how many run at once, how long one may take,
+//! and whether the first ones have ended. The elections of a group share one pool, and any other election has
+//! its own.
 //!
 //! A *standby* is a candidate that runs the user's warm-up in advance, before any leader asks it to take
 //! over.
 
-use leasehold_core::sync::lock;
+use crate::{context::Context, observe::measurement::Measurement};
+use leasehold_core::{LeaseName, sync::spawn_on};
 use std::{
-    collections::VecDeque,
-    sync::{Arc, Mutex},
+    sync::{Arc, Weak},
     time::Duration,
 };
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::{
+    sync::{OwnedSemaphorePermit, Semaphore, oneshot, watch},
+    time::timeout,
+};
 
 /// The limit on concurrent warm-ups that no leader is waiting for. They often read from the same source.
 const MAX_CONCURRENT: usize = 4;
-/// A warm-up is never considered hung before it has run this long.
-const MIN_HANG_TIMEOUT: Duration = Duration::from_secs(60);
-/// How many durations are kept. The history is short, so that one warm-up that was delayed by an outage does
-/// not inflate the timeouts forever.
-const HISTORY_LEN: usize = 8;
+/// A slow warm-up looks like one that hangs, so the only limit is generous.
+const MIN_TIME_LIMIT: Duration = Duration::from_mins(10);
 
 #[derive(Debug, Clone)]
 pub(crate) struct WarmUpPool {
     permits: Arc<Semaphore>,
-    /// The durations of the latest successful warm-ups.
-    recent_durations: Arc<Mutex<VecDeque<Duration>>>,
-    min_hang_timeout: Duration,
+    /// How long a warm-up may take, an unused result is kept, and a new replica stays unready.
+    pub(crate) time_limit: Duration,
+    unready: Weak<oneshot::Sender<()>>,
+    first_warm_ups: FirstWarmUps,
+}
+
+/// Keeps a new replica from saying that it has warmed up. Once the last guard is dropped, there is no other.
+#[derive(Debug, Clone)]
+pub(crate) struct UnreadyGuard {
+    _sender: Arc<oneshot::Sender<()>>,
+}
+
+/// Tells a handle whether a new replica has warmed up. The default always has.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct FirstWarmUps {
+    /// The channel is closed when they have ended.
+    pending: Option<watch::Receiver<()>>,
 }
 
 impl WarmUpPool {
-    /// Creates a pool. `expected_duration` is how long the user's settings allow a warm-up to take, and is a
-    /// lower bound for the hang timeout.
-    pub(crate) fn new(expected_duration: Duration) -> Self {
-        Self {
+    /// Creates the pool of the election or group `name`. `expected_duration` is how long the user's settings
+    /// allow a warm-up to take.
+    ///
+    /// The replica is unready from now on. Keep the guard until the first warm-ups are queued.
+    pub(crate) fn start(
+        ctx: &Context,
+        name: &LeaseName,
+        expected_duration: Duration,
+    ) -> (Self, UnreadyGuard) {
+        let time_limit = expected_duration.max(MIN_TIME_LIMIT);
+        let (guard_tx, guards_dropped) = oneshot::channel();
+        let guard_tx = Arc::new(guard_tx);
+        let (pending_tx, pending_rx) = watch::channel(());
+        let unready = Unready::begin(ctx, name, pending_tx);
+        spawn_on(&ctx.internal_runtime, async move {
+            if timeout(time_limit, guards_dropped).await.is_err() {
+                tracing::warn!(
+                    target: "leasehold::election", lease = %unready.name, after = ?time_limit,
+                    "this replica now counts as ready, although its first warm-ups have not ended"
+                );
+            }
+            drop(unready);
+        });
+
+        let pool = Self {
             permits: Arc::new(Semaphore::new(MAX_CONCURRENT)),
-            recent_durations: Arc::default(),
-            min_hang_timeout: expected_duration.max(MIN_HANG_TIMEOUT),
-        }
+            time_limit,
+            unready: Arc::downgrade(&guard_tx),
+            first_warm_ups: FirstWarmUps { pending: Some(pending_rx) },
+        };
+        (pool, UnreadyGuard { _sender: guard_tx })
     }
 
     /// Waits until another warm-up may start. Keep the permit for as long as it runs.
@@ -44,26 +82,46 @@ impl WarmUpPool {
         self.permits.acquire_owned().await.expect("the semaphore is never closed")
     }
 
-    /// Records how long a successful warm-up took.
-    pub(super) fn on_success(&self, duration: Duration) {
-        let mut recent_durations = lock(&self.recent_durations);
-        recent_durations.push_front(duration);
-        recent_durations.truncate(HISTORY_LEN);
+    /// Returns another guard, unless the replica has already warmed up.
+    pub(super) fn keep_unready(&self) -> Option<UnreadyGuard> {
+        self.unready.upgrade().map(|sender| UnreadyGuard { _sender: sender })
+    }
+}
+
+impl FirstWarmUps {
+    pub(crate) fn of(pool: Option<&WarmUpPool>) -> Self {
+        pool.map(|pool| pool.first_warm_ups.clone()).unwrap_or_default()
     }
 
-    fn max_recent_duration(&self) -> Option<Duration> {
-        lock(&self.recent_durations).iter().max().copied()
+    pub(crate) fn have_ended(&self) -> bool {
+        self.pending.as_ref().is_none_or(|pending| pending.has_changed().is_err())
     }
 
-    /// Returns the age from which a warm-up is late: 25% more than the slowest recent one, or the minimum
-    /// hang timeout if none has succeeded yet.
-    pub(crate) fn late_after(&self) -> Duration {
-        self.max_recent_duration().map_or(self.min_hang_timeout, |duration| duration + duration / 4)
+    pub(crate) async fn wait(mut self) {
+        if let Some(pending) = &mut self.pending {
+            let _ = pending.changed().await;
+        }
     }
+}
 
-    /// Returns the age from which a warm-up is considered hung, so that no term waits for it. This is twice
-    /// the duration of the slowest recent one, but no less than `min_hang_timeout`.
-    pub(crate) fn hang_timeout(&self) -> Duration {
-        (self.max_recent_duration().unwrap_or_default() * 2).max(self.min_hang_timeout)
+/// Tells the meters and the handles that the replica is unready, until this is dropped.
+struct Unready {
+    ctx: Context,
+    name: LeaseName,
+    _pending_tx: watch::Sender<()>,
+}
+
+impl Unready {
+    fn begin(ctx: &Context, name: &LeaseName, pending_tx: watch::Sender<()>) -> Self {
+        ctx.meters.record(&Measurement::FirstWarmUps { lease: name, change: 1 });
+        // A replica that never gets a copy needs this series too, or no alert could miss the copies.
+        ctx.meters.record(&Measurement::WarmStandbys { lease: name, change: 0 });
+        Self { ctx: ctx.clone(), name: name.clone(), _pending_tx: pending_tx }
+    }
+}
+
+impl Drop for Unready {
+    fn drop(&mut self) {
+        self.ctx.meters.record(&Measurement::FirstWarmUps { lease: &self.name, change: -1 });
     }
 }

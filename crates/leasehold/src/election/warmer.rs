@@ -10,22 +10,23 @@
 //!
 //! Without `keep_warm`, only a proposal starts a warm-up, and the end of that handoff discards it. With
 //! `keep_warm`, a *standby*, which is a candidate that waits for the lease, also warms up in advance, once it
-//! has a permit from the pool. A term that begins during a warm-up *adopts* it: the worker waits for the
-//! result instead of starting cold.
+//! has a permit from the pool. The worker of a term that begins without a result *waits* for the warm-up
+//! instead of starting cold, and the other candidates are [asked](warmth_query) meanwhile whether one is warm.
 //!
 //! A warm-up that fails or is discarded returns to `Cold`. If the election is a *shard*, one of a *group* of
 //! elections, the group chooses the standby and sets the [`StandbyMode`].
 
 use super::{
     warm_up::{Observation, WarmUp, WarmUpObserver, WarmUpProgress},
-    warm_up_pool::WarmUpPool,
+    warm_up_pool::{UnreadyGuard, WarmUpPool},
+    warmth_query,
 };
 use crate::{
     context::Context,
     log_or_count,
     observe::{failure::Failure, measurement::Measurement, spans::PendingSpan},
     support::reply::Callback,
-    term::{WarmUpOutput, Warmth},
+    term::{PendingWarmUp, WarmUpOutput, Warmth},
 };
 use leasehold_core::{
     LeaseName, TraceContext,
@@ -35,7 +36,13 @@ use leasehold_core::{
     name::masked,
     sync::{AbortOnDrop, spawn_on},
 };
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
+    time::Duration,
+};
 use tokio::{
     sync::{OwnedSemaphorePermit, oneshot},
     time::{Instant, sleep, timeout},
@@ -46,9 +53,6 @@ use tracing::Instrument;
 const MIN_RETRY_DELAY: Duration = Duration::from_secs(1);
 /// The longest pause after repeated failures.
 const MAX_RETRY_DELAY: Duration = Duration::from_secs(60);
-/// The initial timeout of a warm-up, so that a hung one frees its permit. The timeout doubles each time it is
-/// reached, so that a slow warm-up eventually succeeds.
-const INITIAL_TIME_LIMIT: Duration = Duration::from_mins(10);
 
 /// What a candidate with `keep_warm` does outside of handoffs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -73,8 +77,10 @@ pub(crate) enum WarmerMsg {
     Permit(OwnedSemaphorePermit),
     /// A warm-up has returned, panicked or timed out.
     Ended { run_id: u64, result: Box<Result<WarmUpOutput, Arc<str>>> },
-    /// A term has timed out waiting for this warm-up, so its worker must start cold.
-    Overdue { run_id: u64 },
+    /// The worker of the current term has begun to wait for the warm-up.
+    WorkerWaits,
+    /// The replica is new, and is not ready before this election has warmed up, if its mode asks for that.
+    KeepUnready(UnreadyGuard),
 }
 
 enum State {
@@ -91,16 +97,25 @@ enum State {
 struct Run {
     started_at: Instant,
     span: PendingSpan,
-    adoption: Option<Adoption>,
     _task: AbortOnDrop,
     _permit: Option<OwnedSemaphorePermit>,
 }
 
-/// Connects a running warm-up to a term that began meanwhile and waits for it. If this is dropped, the worker
-/// starts cold.
-struct Adoption {
+/// A term that has begun without the result of a warm-up. If this is dropped, the worker starts cold.
+struct WaitingTerm {
     output_tx: oneshot::Sender<WarmUpOutput>,
-    _timer: AbortOnDrop,
+    /// Tells the worker that it need not start, because a warm candidate takes over.
+    has_warm_successor: Arc<AtomicBool>,
+    /// The task that queries the other candidates.
+    queries: Option<AbortOnDrop>,
+}
+
+/// The gauges in which an election is counted.
+#[derive(Clone, Copy, Default)]
+struct Gauges {
+    is_cold_standby: bool,
+    is_warm_standby: bool,
+    is_waiting: bool,
 }
 
 /// A handoff whose leader is waiting for the warm-up.
@@ -127,17 +142,23 @@ pub(super) struct Warmer {
     mode: StandbyMode,
     /// Whether the election is waiting for the lease, as of the last [`Self::reconcile`].
     is_standing_by: bool,
+    /// Whether the election has stood by or led. Until then, it does not know whether it needs a warm-up.
+    has_role: bool,
     state: State,
+    waiting_term: Option<WaitingTerm>,
     /// Identifies the latest warm-up, so that a late result of a cancelled one can be ignored.
     run_id: u64,
     proposal: Option<Proposal>,
     /// Whether the last warm-up failed.
     has_failed: bool,
     retry_backoff: Backoff,
-    /// The current timeout of a warm-up. See [`INITIAL_TIME_LIMIT`].
-    time_limit: Duration,
-    /// Whether this election is included in the gauge of cold standbys.
-    is_counted_cold: bool,
+    /// How many warm-ups have timed out since the last success. Each doubles the timeout, so that a slow
+    /// warm-up eventually succeeds.
+    timeouts: u32,
+    /// Held while this election keeps a new replica from being ready.
+    unready_guard: Option<UnreadyGuard>,
+    /// What the meters were last told.
+    gauges: Gauges,
 }
 
 impl Warmer {
@@ -157,13 +178,16 @@ impl Warmer {
             pool,
             mode,
             is_standing_by: false,
+            has_role: false,
             state: State::Cold,
+            waiting_term: None,
             run_id: 0,
             proposal: None,
             has_failed: false,
             retry_backoff: backoff(MIN_RETRY_DELAY, MAX_RETRY_DELAY),
-            time_limit: INITIAL_TIME_LIMIT,
-            is_counted_cold: false,
+            timeouts: 0,
+            unready_guard: None,
+            gauges: Gauges::default(),
         }
     }
 
@@ -184,20 +208,19 @@ impl Warmer {
                 self.start(self.ctx.traces.standby_warm_up(&self.name, &self.ctx.replica), Some(permit));
             }
             WarmerMsg::Ended { run_id, result } if run_id == self.run_id => return self.on_ended(*result),
-            WarmerMsg::Overdue { run_id } if run_id == self.run_id && self.is_adopted() => {
-                let why = "the warm-up has taken too long, so the worker starts cold";
-                return self.on_ended(Err(why.into()));
-            }
+            WarmerMsg::WorkerWaits => self.on_worker_waits(),
+            WarmerMsg::KeepUnready(guard) => self.unready_guard = Some(guard),
             // The warm-up was cancelled or has moved on since the message was sent.
-            WarmerMsg::Permit(_) | WarmerMsg::Ended { .. } | WarmerMsg::Overdue { .. } => {}
+            WarmerMsg::Permit(_) | WarmerMsg::Ended { .. } => {}
         }
         None
     }
 
     /// Queues the warm-up of a standby, or cancels a queued one that is no longer needed. Also updates the
-    /// gauge of cold standbys. Call it after each event of the election.
+    /// gauges and the replica's readiness. Call it after each event of the election.
     pub(super) fn reconcile(&mut self, is_standing_by: bool) {
         self.is_standing_by = is_standing_by;
+        self.has_role |= is_standing_by;
         let Some(pool) = &self.pool else { return };
         let should_warm_up = is_standing_by && self.mode == StandbyMode::Warm;
         match self.state {
@@ -214,8 +237,18 @@ impl Warmer {
             State::Queued { .. } if !should_warm_up => self.state = State::Cold,
             _ => {}
         }
-        let is_cold_standby = is_standing_by && self.mode != StandbyMode::Off && !self.is_warm();
-        self.update_cold_gauge(is_cold_standby);
+
+        // The repetitions of a failed warm-up do not count, or one corrupt snapshot would stop a deploy.
+        let is_loading = matches!(self.state, State::Queued { .. } | State::Running(_)) && !self.has_failed;
+        let may_load_soon = self.mode == StandbyMode::Warm && !self.has_role;
+        self.unready_guard = if is_loading || may_load_soon { pool.keep_unready() } else { None };
+
+        let is_standby = is_standing_by && self.mode != StandbyMode::Off;
+        self.update_gauges(Gauges {
+            is_cold_standby: is_standby && !self.is_warm(),
+            is_warm_standby: is_standby && self.is_warm(),
+            is_waiting: self.waiting_term.is_some(),
+        });
     }
 
     /// Starts a warm-up for a handoff, unless one is running or done. Returns whether this replica is already
@@ -240,7 +273,7 @@ impl Warmer {
     pub(super) fn stand_down(&mut self) {
         if self.pool.is_none() {
             self.discard();
-        } else if !self.has_failed && self.time_until_hung().is_some() {
+        } else if !self.has_failed {
             // The warm-up continues and serves the next proposal. Report it as cancelled, because merely
             // dropping the proposal could report it as overdue.
             self.end_proposal(WarmUpProgress::Cancelled);
@@ -251,14 +284,17 @@ impl Warmer {
     /// Moves the result of the warm-up to the term that begins now. The result is used only once, because the
     /// worker may change it.
     ///
-    /// A running warm-up is [adopted](Self::adopt) if it is worth waiting for, and cancelled otherwise. Any
-    /// open proposal ends.
-    pub(super) fn on_term_begun(&mut self) -> Warmth {
+    /// With `keep_warm`, a worker without a result waits for one, unless the last warm-up has timed out. So
+    /// does that of the lease's first term, but only for a warm-up that already runs. Any open proposal ends.
+    pub(super) fn on_term_begun(&mut self, is_first_term: bool) -> Warmth {
+        self.has_role = true;
+        let is_running = matches!(self.state, State::Running(_));
+        let should_wait = self.pool.is_some() && self.timeouts == 0 && (is_running || !is_first_term);
         let warmth = match std::mem::replace(&mut self.state, State::Cold) {
             State::Warm(output) => Warmth::Warm(output),
             state => {
                 self.state = state;
-                self.adopt().map_or(Warmth::Cold, Warmth::Pending)
+                if should_wait { Warmth::Pending(self.add_waiting_term()) } else { Warmth::Cold }
             }
         };
         if matches!(warmth, Warmth::Cold) {
@@ -268,44 +304,46 @@ impl Warmer {
         warmth
     }
 
-    /// Returns how much longer the running warm-up may take before it is considered hung. Returns `None` if
-    /// it already is, if none is running, or if `keep_warm` is off.
-    fn time_until_hung(&self) -> Option<Duration> {
-        let State::Running(run) = &self.state else { return None };
-        self.pool.as_ref()?.hang_timeout().checked_sub(run.started_at.elapsed())
-    }
-
-    fn is_adopted(&self) -> bool {
-        matches!(&self.state, State::Running(run) if run.adoption.is_some())
-    }
-
-    /// Redirects the result of the running warm-up to the new term. Returns `None` if there is no warm-up
-    /// worth waiting for.
-    fn adopt(&mut self) -> Option<oneshot::Receiver<WarmUpOutput>> {
-        let time_left = self.time_until_hung()?;
-        let State::Running(run) = &mut self.state else { return None };
-        // After a timeout, this warm-up probably hangs too, so do not make the worker wait for it.
-        let follows_timeout = self.has_failed && self.time_limit > INITIAL_TIME_LIMIT;
-        if follows_timeout {
-            return None;
-        }
-        let mailbox = self.mailbox.clone();
-        let run_id = self.run_id;
-        let timer = spawn_on(&self.ctx.internal_runtime, async move {
-            sleep(time_left).await;
-            mailbox.call(WarmerMsg::Overdue { run_id });
-        });
-
+    /// Redirects the result of the next warm-up that ends to the new term.
+    fn add_waiting_term(&mut self) -> PendingWarmUp {
         let (output_tx, output_rx) = oneshot::channel();
-        run.adoption = Some(Adoption { output_tx, _timer: timer.into() });
-        Some(output_rx)
+        let has_warm_successor = Arc::<AtomicBool>::default();
+        self.waiting_term =
+            Some(WaitingTerm { output_tx, has_warm_successor: has_warm_successor.clone(), queries: None });
+        let mailbox = self.mailbox.clone();
+        let on_wait = Callback::new(move |()| mailbox.call(WarmerMsg::WorkerWaits));
+        PendingWarmUp { output_rx, on_wait, has_warm_successor }
+    }
+
+    /// Starts the queries, and a warm-up unless one runs. That is not done when the term begins, because a
+    /// group must first store that the shard may crash this process.
+    fn on_worker_waits(&mut self) {
+        let Some(term) = &mut self.waiting_term else { return };
+        let queries = warmth_query::repeat(self.ctx.clone(), self.name.clone());
+        term.queries = Some(spawn_on(&self.ctx.internal_runtime, queries).into());
+        if !matches!(self.state, State::Running(_)) {
+            self.start(self.ctx.traces.standby_warm_up(&self.name, &self.ctx.replica), None);
+        }
+    }
+
+    /// Records that another candidate is warm. Returns whether it should take over, because this replica's
+    /// worker still waits.
+    pub(super) fn on_warm_candidate(&self) -> bool {
+        let Some(term) = &self.waiting_term else { return false };
+        term.has_warm_successor.store(true, Relaxed);
+        true
     }
 
     /// Detaches a running warm-up from the ending term, so that its result is kept for the next one.
     pub(super) fn on_term_ending(&mut self) {
-        if let State::Running(run) = &mut self.state {
-            run.adoption = None;
-        }
+        self.waiting_term = None;
+    }
+
+    /// Returns the timeout of the current or next warm-up. Without `keep_warm`, none is needed, because the
+    /// end of the handoff cancels the warm-up.
+    fn time_limit(&self) -> Duration {
+        let Some(pool) = &self.pool else { return Duration::MAX };
+        pool.time_limit.saturating_mul(2_u32.saturating_pow(self.timeouts))
     }
 
     /// Calls [`Self::discard`] if this replica is standing by. A leader is not, so a warm-up that its term is
@@ -322,8 +360,7 @@ impl Warmer {
         let run_id = self.run_id;
         let mailbox = self.mailbox.clone();
         let warm_up = self.warm_up.clone().run();
-        // Without `keep_warm`, no timeout is needed, because the end of the handoff cancels the warm-up.
-        let limit = self.pool.as_ref().map_or(Duration::MAX, |pool| self.time_limit.max(pool.hang_timeout()));
+        let limit = self.time_limit();
         let work = async move {
             let result = timeout(limit, warm_up).await;
             let result =
@@ -333,13 +370,7 @@ impl Warmer {
 
         let started_at = Instant::now();
         let task = spawn_on(&self.ctx.worker_runtime, work.instrument(span.clone()));
-        self.state = State::Running(Box::new(Run {
-            started_at,
-            span,
-            adoption: None,
-            _task: task.into(),
-            _permit: permit,
-        }));
+        self.state = State::Running(Box::new(Run { started_at, span, _task: task.into(), _permit: permit }));
     }
 
     /// Finishes the running warm-up, if there is one. Returns its outcome if a leader is waiting for it.
@@ -367,31 +398,25 @@ impl Warmer {
         }
     }
 
-    /// Resets the backoff and the timeout, and reports the duration to the pool. Passes `output` to the term
-    /// that has adopted the warm-up, or else keeps it.
+    /// Resets the backoff and the timeout. Passes `output` to the term that waits for it, or else keeps it.
     fn on_success(&mut self, run: Run, output: WarmUpOutput) {
         run.span.end("warm", None);
         self.retry_backoff.reset();
-        self.time_limit = INITIAL_TIME_LIMIT;
-        if let Some(pool) = &self.pool {
-            pool.on_success(run.started_at.elapsed());
-        }
-
-        match run.adoption {
-            Some(adoption) => {
-                if let Err(unused_output) = adoption.output_tx.send(output) {
-                    self.drop_output(unused_output);
-                }
-            }
-            None => self.state = State::Warm(output),
-        }
+        self.timeouts = 0;
+        let unused_output = match self.waiting_term.take() {
+            Some(term) => term.output_tx.send(output).err(),
+            None => Some(output),
+        };
+        self.state = unused_output.map_or(State::Cold, State::Warm);
     }
 
-    /// Records the failure, and doubles the timeout if the warm-up has reached it.
+    /// Records the failure, and doubles the timeout if the warm-up has reached it. A worker that waits
+    /// starts cold.
     fn on_failure(&mut self, run: Run, why: &Arc<str>) {
         run.span.end("unfit", Some(&Failure::new("unfit", why)));
-        if run.started_at.elapsed() >= self.time_limit {
-            self.time_limit *= 2;
+        self.waiting_term = None;
+        if run.started_at.elapsed() >= self.time_limit() {
+            self.timeouts += 1;
         }
         // Log the failure only outside of a handoff, which reports it by itself.
         if self.proposal.is_none() {
@@ -434,17 +459,28 @@ impl Warmer {
         spawn_on(&self.ctx.worker_runtime, async move { drop(output) });
     }
 
-    fn update_cold_gauge(&mut self, is_cold: bool) {
-        if self.is_counted_cold != is_cold {
-            self.is_counted_cold = is_cold;
-            let change = if is_cold { 1 } else { -1 };
-            self.ctx.meters.record(&Measurement::ColdStandbys { lease: &self.name, change });
-        }
+    fn update_gauges(&mut self, new: Gauges) {
+        let old = std::mem::replace(&mut self.gauges, new);
+        let lease = &self.name;
+        let record = |was: bool, is: bool, measurement: fn(&LeaseName, i64) -> Measurement<'_>| {
+            if was != is {
+                self.ctx.meters.record(&measurement(lease, if is { 1 } else { -1 }));
+            }
+        };
+        record(old.is_cold_standby, new.is_cold_standby, |lease, change| Measurement::ColdStandbys {
+            lease,
+            change,
+        });
+        record(old.is_warm_standby, new.is_warm_standby, |lease, change| Measurement::WarmStandbys {
+            lease,
+            change,
+        });
+        record(old.is_waiting, new.is_waiting, |lease, change| Measurement::WaitingWorkers { lease, change });
     }
 }
 
 impl Drop for Warmer {
     fn drop(&mut self) {
-        self.update_cold_gauge(false);
+        self.update_gauges(Gauges::default());
     }
 }

@@ -359,6 +359,33 @@ pub enum Measurement<'a> {
         /// 1 or -1.
         change: i64,
     },
+    /// The number of warm standbys on this node has changed. The sum of all changes is the current number. A
+    /// result that is only kept until a shard's new standby has warmed up does not count.
+    #[non_exhaustive]
+    WarmStandbys {
+        /// The lease of the election or the shard.
+        lease: &'a LeaseName,
+        /// 1 or -1. It is 0 when an election or a group that keeps warm starts, and `lease` is then its name.
+        change: i64,
+    },
+    /// The number of terms on this node whose worker waits for its warm-up has changed. Such a lease is held,
+    /// but its work is not done. The sum of all changes is the current number.
+    #[non_exhaustive]
+    WaitingWorkers {
+        /// The lease of the election or the shard.
+        lease: &'a LeaseName,
+        /// 1 or -1.
+        change: i64,
+    },
+    /// An election or a group that keeps warm has started on this node, or has [warmed
+    /// up](crate::Election::warmed_up). The node has warmed up when the sum of all changes is zero.
+    #[non_exhaustive]
+    FirstWarmUps {
+        /// The lease of the election, or the group.
+        lease: &'a LeaseName,
+        /// 1 at the start, and -1 once it has warmed up.
+        change: i64,
+    },
     /// The wait of a hold or a `LeaseGuard` has ended. A caller with several names waits once for each.
     #[non_exhaustive]
     HoldWait {

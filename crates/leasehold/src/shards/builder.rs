@@ -8,7 +8,7 @@ use super::{
     message::GroupMsg,
 };
 use crate::{
-    election::WarmUp,
+    election::{FirstWarmUps, WarmUp},
     health::Health,
     lease_options::LeaseOptions,
     node::Node,
@@ -415,19 +415,22 @@ impl<K: Clone + Send + Sync + 'static> ShardsBuilder<K> {
     ///
     /// # Times and limits
     /// [`ElectionBuilder::keep_warm`](crate::ElectionBuilder::keep_warm) describes the timing of warm-ups. In
-    /// a group, a warm-up is not considered hung until it has run for at least
-    /// [`move_within`](Self::move_within).
+    /// a group, [`move_within`](Self::move_within) replaces the limit of 10 minutes if it is longer.
     ///
+    /// * In a deploy, stop an old replica only when the new one has [warmed up](super::Shards::warmed_up).
+    /// * A member that leaves gives the planned successor a third of its search. It then asks the standby as
+    ///   well, and the first that is ready takes over.
     /// * A member keeps warm-up results for up to twice its share of the shards, and does not warm up for any
-    ///   others. Plan for three times the memory: a member that leads 10 shards may keep 20 more warm.
+    ///   others. Plan for four times the memory: a member with a share of 10 may keep 20 more warm, and
+    ///   leads more than its share for a while after a crash and in a deploy.
     /// * A member runs at most four standby warm-ups at once. Warm-ups for a move bypass this limit, and
     ///   continue even if the move times out.
     /// * The choice of standby depends only on the holder, the members and their weights. The shards of a
     ///   crashed member are therefore spread unevenly, until they are rebalanced after the [settle
     ///   time](Self::settle).
-    /// * When a shard gets a new standby, the old one remains for the settle time plus `move_within`.
+    /// * When a shard gets a new standby, the old one keeps its result for 10 minutes, if it has room.
     /// * Only warm-ups that a holder has requested for a move can put a member in quarantine. Such a warm-up
-    ///   counts as [too slow](super#who-is-blamed) only once it is considered hung.
+    ///   counts as [too slow](super#who-is-blamed) only once it has timed out.
     /// * With [`pause_after_crashes`](Self::pause_after_crashes), no standby begins to warm up for a suspect.
     pub const fn keep_warm(mut self, keeps: bool) -> Self {
         self.untyped.keeps_warm = keeps;
@@ -534,7 +537,8 @@ impl<K: Clone + Send + Sync + 'static> ShardsBuilder<K> {
     fn start(self, lead: Box<LeadShard>) -> BoxFuture<'static, Result<Shards<K>, ShardsError>> {
         Box::pin(async move {
             let args = Box::new(self.untyped.join(lead).await?);
-            let Settings { node, names, report, .. } = &args.settings;
+            let Settings { node, names, report, warm_up_pool, .. } = &args.settings;
+            let first_warm_ups = FirstWarmUps::of(warm_up_pool.as_ref());
             let node = node.clone();
             let names = names.clone();
             let report = report.subscribe();
@@ -549,6 +553,7 @@ impl<K: Clone + Send + Sync + 'static> ShardsBuilder<K> {
                 parse_key: self.parse_key,
                 actor,
                 report,
+                first_warm_ups,
                 failures,
                 node: node.downgrade(),
                 stop_within: None,

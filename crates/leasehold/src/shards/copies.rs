@@ -5,7 +5,7 @@
 //! does no I/O.
 
 use crate::election::StandbyMode;
-use std::time::Duration;
+use std::{cmp::Reverse, time::Duration};
 use tokio::time::Instant;
 
 /// The group's record of the copy that one election may have.
@@ -42,20 +42,36 @@ impl CopyState {
 ///
 /// Standbys come first, and among them those that are admitted already. The rest goes to copies that became
 /// unused less than `grace` ago, because the new standbys have not warmed up yet, and the change may be
-/// undone.
+/// undone. Of those, the one that has been unused for longest is the first to go.
 pub(super) fn allot(mut demands: Vec<Demand<'_>>, mut free_slots: usize, grace: Duration, now: Instant) {
-    demands.sort_by_key(|demand| (demand.mode == StandbyMode::Off, !demand.copy.is_admitted));
-    for Demand { copy, mode, is_used, is_extra } in demands {
-        if is_used {
-            copy.unused_since = None;
-        } else {
-            copy.unused_since.get_or_insert(now);
-        }
+    for Demand { copy, is_used, .. } in &mut demands {
+        copy.unused_since = if *is_used { None } else { copy.unused_since.or(Some(now)) };
+    }
+    demands.sort_by_key(|Demand { copy, mode, .. }| {
+        (*mode == StandbyMode::Off, !copy.is_admitted, copy.unused_since.map(Reverse))
+    });
+    for Demand { copy, mode, is_extra, .. } in demands {
         let is_recently_used = copy.unused_since.is_none_or(|since| now - since < grace);
         copy.is_admitted = is_recently_used && (!is_extra || free_slots > 0);
         if copy.is_admitted && is_extra {
             free_slots -= 1;
         }
         copy.mode = if copy.is_admitted || mode == StandbyMode::Off { mode } else { StandbyMode::Cold };
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_copy_that_has_been_unused_for_longest_goes_first() {
+        let start = Instant::now();
+        let now = start + Duration::from_secs(60);
+        let mut copies = [Some(start), None, Some(start + Duration::from_secs(30))]
+            .map(|unused_since| CopyState { mode: StandbyMode::Off, is_admitted: true, unused_since });
+        let demand = |copy| Demand { copy, mode: StandbyMode::Off, is_used: false, is_extra: true };
+        allot(copies.iter_mut().map(demand).collect(), 2, Duration::from_mins(10), now);
+        assert_eq!(copies.map(|copy| copy.may_stay()), [false, true, true]);
     }
 }

@@ -32,7 +32,7 @@ use super::{
 };
 use crate::{
     client::handle::Subscription,
-    election::{Involvement, Position, WarmUpPool, WarmUpProgress},
+    election::{Involvement, Position, UnreadyGuard, WarmUpPool, WarmUpProgress},
     health::{Health, Ring, Witnesses},
     log_or_count,
     node::Node,
@@ -97,8 +97,8 @@ pub(super) struct Settings {
     pub(super) warms_up: bool,
     /// Runs the warm-ups of standbys; `None` unless this replica keeps warm.
     pub(super) warm_up_pool: Option<WarmUpPool>,
-    /// How long balancing waits after a change of the members.
-    pub(super) settle: Duration,
+    /// Keeps a replica that keeps warm from being ready before its first plan.
+    pub(super) unready_guard: Option<UnreadyGuard>,
     pub(super) weight: u16,
     pub(super) health: Health,
     /// Until this time, a replica that has joined a running service takes shards only once another process
@@ -550,6 +550,12 @@ impl Group {
         let with_standbys = self.standbys_at.take_if(|at| *at <= now).is_some();
         let share = self.publish_share(now);
         self.view.update(share, now);
+        // Only the update shows new vacancies, and this replica must not claim one before it has judged them.
+        if self.member_health.on_vacancies(|| self.view.has_vacancies(), now) {
+            let share = self.publish_share(now);
+            self.view.update(share, now);
+        }
+        self.settings.health.set_on_probation(self.member_health.is_on_probation(now));
         self.follow_suspects(now);
 
         self.update_ring();
@@ -576,6 +582,9 @@ impl Group {
         if self.may_lead() {
             self.campaign(with_standbys, now);
         }
+        if with_standbys {
+            self.pass_on_unready_guard(now);
+        }
         self.follow_shards(now);
         let is_balanced = self.balance(now);
         if !is_balanced || vacant > 0 {
@@ -583,6 +592,17 @@ impl Group {
         }
         if let Some(at) = self.standbys_at {
             self.reconcile_at(at);
+        }
+    }
+
+    /// Leaves a new replica's readiness to its elections, once they know whether to warm up. A replica that
+    /// takes no shards yet may be waiting for a connection or for the group hold, so it gets some time.
+    fn pass_on_unready_guard(&mut self, now: Instant) {
+        let has_plan = self.view.taker().is_some() || now >= self.settings.needs_connection_until;
+        if has_plan && let Some(guard) = self.settings.unready_guard.take() {
+            for local in self.local_shards.values() {
+                local.keep_unready(guard.clone());
+            }
         }
     }
 
@@ -656,8 +676,7 @@ impl Group {
             is_unproven: now < *needs_connection_until && health.is_unproven(),
             peers: (!self.view.members.is_empty()).then(|| self.view.peers()),
         };
-        let Verdict { share, cause, penalty } =
-            self.member_health.judge(conditions, || self.view.blocks_others(), now);
+        let Verdict { share, cause, penalty } = self.member_health.judge(conditions, now);
 
         if let Some(penalty) = penalty {
             self.log_penalty(&penalty);
@@ -688,7 +707,7 @@ impl Group {
             vacant,
             quarantined: self.member_health.is_quarantined(now),
             crashes: self.crash_history.as_ref().map_or(0, CrashHistory::crashes),
-            fails_warm_ups: self.member_health.fails_warm_ups(),
+            fails_warm_ups: self.member_health.fails_warm_ups(now),
             lacks_database: health.dependency_failure().is_some(),
             load: self.view.load_of(node.replica()),
             paused: &self.paused,
@@ -705,8 +724,8 @@ impl Group {
                 && self.settings.health.is_fit(),
         };
         self.start_missing_elections(eligibility, with_standbys, now);
-        if with_standbys && self.settings.warm_up_pool.is_some() {
-            self.allot_warm_copies(eligibility, now);
+        if with_standbys && let Some(pool) = &self.settings.warm_up_pool {
+            self.allot_warm_copies(eligibility, pool.time_limit, now);
         }
         self.end_unneeded_elections(eligibility, with_standbys, now);
     }
@@ -724,8 +743,9 @@ impl Group {
         }
     }
 
-    /// Decides which standby elections may keep the result of a warm-up in memory, and tells them.
-    fn allot_warm_copies(&mut self, eligibility: Eligibility, now: Instant) {
+    /// Decides which standby elections may keep the result of a warm-up in memory, and tells them. An
+    /// unused one is kept for `grace`, because the warm-up of the new standby may take that long.
+    fn allot_warm_copies(&mut self, eligibility: Eligibility, grace: Duration, now: Instant) {
         let view = &self.view;
         let crashes = self.crash_history.as_ref().map_or(0, CrashHistory::crashes);
         let mut demands = Vec::new();
@@ -742,8 +762,6 @@ impl Group {
             });
         }
 
-        // Keep an unused copy until a new member has had time to show whether it can warm up.
-        let grace = self.settings.settle.saturating_add(self.settings.move_within);
         copies::allot(demands, view.max_copies(), grace, now);
         for local in self.local_shards.values_mut() {
             local.send_standby_mode();

@@ -2,6 +2,7 @@
 
 use super::{group::Report, layout::Names, message::GroupMsg};
 use crate::{
+    election::FirstWarmUps,
     node::WeakNode,
     stop_plan::{DEFAULT_STOP_TIMEOUT, StopPlan},
     stopped::Stopped,
@@ -48,6 +49,7 @@ pub struct Shards<K = u32> {
     pub(super) parse_key: fn(&str) -> K,
     pub(super) actor: ActorRef<GroupMsg>,
     pub(super) report: watch::Receiver<Report>,
+    pub(super) first_warm_ups: FirstWarmUps,
     /// The node's list of failures. Dropping the handle removes this group's entry.
     pub(super) failures: watch::Sender<Vec<(ActorId, String)>>,
     pub(super) node: WeakNode,
@@ -78,6 +80,26 @@ impl<K> Shards<K> {
         let mut keys: Vec<_> = leases.iter().map(key).collect();
         keys.sort_unstable();
         keys
+    }
+
+    /// Returns whether this replica has [warmed up](Self::warmed_up) since it joined. Once this is `true`, it
+    /// stays so.
+    #[must_use]
+    pub fn has_warmed_up(&self) -> bool {
+        self.first_warm_ups.have_ended()
+    }
+
+    /// Waits until this replica has warmed up since it joined. A deploy should wait for this before it stops
+    /// the next replica. The endpoint `/readyz` of `leasehold-otel` does so.
+    ///
+    /// The future resolves once the replica knows which shards it stands by for, and none of its warm-ups is
+    /// queued or running. A warm-up that has failed counts as ended, so this does not promise that all
+    /// results exist.
+    ///
+    /// It resolves after 10 minutes at the latest, or after [`move_within`](super::ShardsBuilder::move_within)
+    /// if that is longer. Without [`keep_warm`](super::ShardsBuilder::keep_warm), it resolves at once.
+    pub fn warmed_up(&self) -> impl Future<Output = ()> + Send + use<K> {
+        self.first_warm_ups.clone().wait()
     }
 
     /// Changes this replica's [weight](super::ShardsBuilder::weight).

@@ -329,7 +329,9 @@ impl GroupOptions {
         let (terms_tx, terms) = mpsc::unbounded_channel();
         let setup = TermSetup { keeps_note, terms_tx };
         let warms_up = warm_up.is_some();
-        let warm_up_pool = (keeps_warm && warms_up).then(|| WarmUpPool::new(move_within));
+        let (warm_up_pool, unready_guard) = (keeps_warm && warms_up)
+            .then(|| WarmUpPool::start(node.context(), &names.group, move_within))
+            .unzip();
         if warm_up_pool.is_some() {
             view.keep_warm();
         } else if keeps_warm {
@@ -365,7 +367,7 @@ impl GroupOptions {
             start_election,
             warms_up,
             warm_up_pool,
-            settle,
+            unready_guard,
             weight,
             health,
             needs_connection_until,

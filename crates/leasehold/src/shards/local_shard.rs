@@ -8,7 +8,9 @@ use super::{
 };
 use crate::{
     departure::Departure,
-    election::{ElectError, Election, ElectionMsg, Involvement, Position, StandbyMode, WarmerMsg},
+    election::{
+        ElectError, Election, ElectionMsg, Involvement, Position, StandbyMode, UnreadyGuard, WarmerMsg,
+    },
     handoff::{Ending, To},
     observe::event::WorkerOutcome,
     stopped::Stopped,
@@ -146,6 +148,11 @@ impl LocalShard {
             self.sent_mode = self.copy.mode;
             self.forward(WarmerMsg::Mode(self.sent_mode).into());
         }
+    }
+
+    /// Makes the election keep the guard for as long as its first warm-up is due or running.
+    pub(super) fn keep_unready(&self, guard: UnreadyGuard) {
+        self.forward(WarmerMsg::KeepUnready(guard).into());
     }
 
     /// Starts a handoff to `to`. The group gets its result as [`ShardEvent::MoveEnded`].

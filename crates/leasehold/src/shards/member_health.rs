@@ -38,6 +38,9 @@ use warm_ups::WarmUps;
 const PAUSE_AFTER_FAILURE: Duration = Duration::from_secs(5);
 /// How long no shard is moved to a member after it gave up or refused a shard that it should lead.
 const PAUSE_AFTER_REFUSAL: Duration = Duration::from_secs(1);
+/// How long a member is on probation after a quarantine for warm-ups. That covers the default settle time, the
+/// longest back-off of a move, and the warm-ups that test the member again.
+const WARM_UP_PROBATION: Duration = Duration::from_mins(3);
 
 /// The current state of this replica, as input to [`MemberHealth::judge`].
 #[derive(Default)]
@@ -71,11 +74,13 @@ pub(super) enum Penalty {
 
 /// The finding that this replica cannot warm up. Its quarantine never grows, because a failed warm-up
 /// interrupts no worker.
+///
+/// Only a move tests the replica again, so the quarantine must end. The replica is then on *probation*: it gets
+/// moves, but leaves vacant shards to the others, because a worker that hangs in its load would keep them.
 struct WarmUpFinding {
+    /// When the quarantine ends, and the probation begins.
     until: Instant,
     cause: Arc<str>,
-    /// Whether the replica is in quarantine for this. Otherwise the finding is only announced.
-    has_quarantine: bool,
 }
 
 /// The evidence about this replica, and its current penalties.
@@ -91,6 +96,8 @@ pub(super) struct MemberHealth {
     leaving_peers: LeavingPeers,
     quarantine: Quarantine,
     warm_up_finding: Option<WarmUpFinding>,
+    /// Whether the quarantine for warm-ups is back in force, because shards are vacant during the probation.
+    avoids_vacancies: bool,
     /// The members to which balancing moves are paused, and when each pause ends.
     avoided_until: HashMap<ReplicaId, Instant>,
 }
@@ -115,6 +122,7 @@ impl MemberHealth {
             leaving_peers: LeavingPeers::default(),
             quarantine: Quarantine::after_crashes(crashes, now),
             warm_up_finding: None,
+            avoids_vacancies: false,
             avoided_until: HashMap::new(),
         }
     }
@@ -192,19 +200,11 @@ impl MemberHealth {
 
     /// Evaluates and consumes the collected evidence, which may begin or shorten a quarantine. Returns this
     /// replica's share, and any new penalty.
-    ///
-    /// `blocks_others` tells whether the other members would move shards among themselves if this one took
-    /// none.
-    pub(super) fn judge(
-        &mut self,
-        conditions: Conditions,
-        blocks_others: impl FnOnce() -> bool,
-        now: Instant,
-    ) -> Verdict {
+    pub(super) fn judge(&mut self, conditions: Conditions, now: Instant) -> Verdict {
         let Conditions { weight, unfit, is_unproven, peers } = conditions;
         self.avoided_until.retain(|_, until| now < *until);
         // Both judgements consume their evidence, so both must run, although only one penalty is reported.
-        let warm_up_penalty = self.judge_warm_ups(blocks_others, now);
+        let warm_up_penalty = self.judge_warm_ups(now);
         let fault_penalty = self.judge_terms(now);
         let penalty = fault_penalty.or(warm_up_penalty);
         self.quarantine.on_peers(peers.unwrap_or_default(), now);
@@ -232,43 +232,48 @@ impl MemberHealth {
     }
 
     /// Turns a streak of failed warm-ups into a finding. Returns the quarantine that it begins, if any.
-    fn judge_warm_ups(&mut self, blocks_others: impl FnOnce() -> bool, now: Instant) -> Option<Penalty> {
+    fn judge_warm_ups(&mut self, now: Instant) -> Option<Penalty> {
         self.leaving_peers.update(self.warm_ups.is_running(), now);
-        self.warm_up_finding.take_if(|finding| now >= finding.until);
+        self.warm_up_finding.take_if(|finding| now >= finding.until + WARM_UP_PROBATION);
         let streak = self.warm_ups.take_streak(self.warm_up_within, now)?;
-        if self.has_quarantine_for_warm_ups() {
+        if self.fails_warm_ups(now) {
             return None;
         }
-        // Slowness alone is no reason for a quarantine: all members may be as slow, and a slow member can
-        // still take vacant shards.
-        let has_quarantine = !streak.is_slow || blocks_others();
         let length = quarantine::MIN_LENGTH;
         let cause = format!("its warm-ups fail: {}", streak.error).into();
-        self.warm_up_finding = Some(WarmUpFinding { until: now + length, cause, has_quarantine });
-        has_quarantine.then_some(Penalty::WarmUps { length, error: streak.error })
+        self.warm_up_finding = Some(WarmUpFinding { until: now + length, cause });
+        Some(Penalty::WarmUps { length, error: streak.error })
+    }
+
+    /// Records whether any shard waits for a member to take it. Returns whether that changes the verdict.
+    pub(super) fn on_vacancies(&mut self, has_vacancies: impl FnOnce() -> bool, now: Instant) -> bool {
+        let avoids_vacancies = self.is_on_probation(now) && has_vacancies();
+        std::mem::replace(&mut self.avoids_vacancies, avoids_vacancies) != avoids_vacancies
     }
 
     /// Describes the current quarantine for operators, or else the finding about warm-ups.
     fn cause(&self, now: Instant) -> Option<Arc<str>> {
-        match self.quarantine.cause(now) {
-            Some(cause) => Some(Arc::from(cause)),
-            None => self.warm_up_finding.as_ref().map(|finding| finding.cause.clone()),
+        if let Some(cause) = self.quarantine.cause(now) {
+            return Some(Arc::from(cause));
         }
-    }
-
-    fn has_quarantine_for_warm_ups(&self) -> bool {
-        self.warm_up_finding.as_ref().is_some_and(|finding| finding.has_quarantine)
+        let finding = self.warm_up_finding.as_ref()?;
+        if now < finding.until || self.avoids_vacancies { Some(finding.cause.clone()) } else { None }
     }
 
     pub(super) fn is_quarantined(&self, now: Instant) -> bool {
         // A quarantine for warm-ups is suspended while another member leaves and needs successors.
         self.quarantine.is_active(now)
-            || (self.has_quarantine_for_warm_ups() && !self.leaving_peers.is_under_way())
+            || ((self.fails_warm_ups(now) || self.avoids_vacancies) && !self.leaving_peers.is_under_way())
     }
 
-    /// Returns whether this replica was found unable to warm up, with or without a quarantine.
-    pub(super) const fn fails_warm_ups(&self) -> bool {
-        self.warm_up_finding.is_some()
+    /// Returns whether this replica was recently found unable to warm up, and is being tested again.
+    pub(super) fn is_on_probation(&self, now: Instant) -> bool {
+        self.warm_up_finding.is_some() && !self.fails_warm_ups(now) && !self.leaving_peers.is_under_way()
+    }
+
+    /// Returns whether this replica has a quarantine for warm-ups, even if that is suspended.
+    pub(super) fn fails_warm_ups(&self, now: Instant) -> bool {
+        self.warm_up_finding.as_ref().is_some_and(|finding| now < finding.until)
     }
 
     /// Returns whether moves for balance to this member should wait.

@@ -705,6 +705,11 @@ impl View {
         shard.holder() == Some(&self.me) || (has_failed && is_overdue)
     }
 
+    /// Returns whether any shard waits for a member to take it.
+    pub(super) fn has_vacancies(&self) -> bool {
+        self.shards.values().any(|shard| shard.is_vacant() && shard.pause.is_none())
+    }
+
     /// Counts the other members that are active or in quarantine.
     pub(super) fn peers(&self) -> Peers {
         let mut peers = Peers::default();

@@ -34,9 +34,19 @@ impl WarmUpOutput {
 pub(crate) enum Warmth {
     /// There is no result, and none to wait for.
     Cold,
-    /// The warm-up still runs. The sender is dropped if the worker should start without it.
-    Pending(oneshot::Receiver<WarmUpOutput>),
+    /// The worker waits for a result.
+    Pending(PendingWarmUp),
     Warm(WarmUpOutput),
+}
+
+/// The warm-up that a worker waits for.
+pub(crate) struct PendingWarmUp {
+    /// The sender is dropped if the worker should start without a result.
+    pub(crate) output_rx: oneshot::Receiver<WarmUpOutput>,
+    /// Tells the election that the worker has begun to wait.
+    pub(crate) on_wait: Callback<()>,
+    /// Whether the election hands the term to a candidate that is warm.
+    pub(crate) has_warm_successor: Arc<AtomicBool>,
 }
 
 /// Why a worker ends its term without being asked.
@@ -65,8 +75,8 @@ pub(crate) struct Leadership {
     /// The last value passed to `Term::set_load`.
     pub(super) load: Mutex<Option<f64>>,
     warm_up_output: Mutex<Option<WarmUpOutput>>,
-    /// Receives the result of a warm-up that was still running when the term began.
-    pending_warm_up: Mutex<Option<oneshot::Receiver<WarmUpOutput>>>,
+    /// Set until the worker begins to wait for the warm-up.
+    pending_warm_up: Mutex<Option<PendingWarmUp>>,
     /// Whether the worker is an actor whose `post_start` has not succeeded yet.
     is_actor_starting: AtomicBool,
     /// Whether the inherited note is passed on if the worker fails without leaving its own.
@@ -85,7 +95,7 @@ impl Leadership {
     ) -> Self {
         let (warm_up_output, pending_warm_up) = match warmth {
             Warmth::Cold => (None, None),
-            Warmth::Pending(receiver) => (None, Some(receiver)),
+            Warmth::Pending(pending) => (None, Some(pending)),
             Warmth::Warm(value) => (Some(value), None),
         };
         Self {
@@ -109,10 +119,11 @@ impl Leadership {
         lock(&self.pending_warm_up).is_some()
     }
 
-    /// Waits for a pending warm-up, if any, and stores its result. Dropping the future discards the result.
-    pub(crate) async fn wait_for_warm_up(&self) {
-        let Some(output_rx) = lock(&self.pending_warm_up).take() else { return };
-        let output = output_rx.await.ok();
+    pub(crate) fn take_pending_warm_up(&self) -> Option<PendingWarmUp> {
+        lock(&self.pending_warm_up).take()
+    }
+
+    pub(crate) fn set_warm_up_output(&self, output: Option<WarmUpOutput>) {
         *lock(&self.warm_up_output) = output;
     }
 

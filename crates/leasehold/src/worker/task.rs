@@ -1,10 +1,12 @@
 //! Runs a future as a worker. The future is wrapped in an actor, so that it can be supervised and killed by
 //! the *renewer*, the actor that keeps the lease alive.
 
-use super::{BeforeWork, BoxError, SpawnedWorker, WorkerFactory, factory::spawn_linked_on};
+use super::{
+    BeforeWork, BoxError, SpawnedWorker, WorkerFactory, before_work::Wait, factory::spawn_linked_on,
+};
 use crate::{
     support::reply::Callback,
-    term::{ElectedWorker, Term, paced},
+    term::{ElectedWorker, Leadership, Term, paced},
 };
 use ractor::{Actor, ActorCell, ActorProcessingErr, ActorRef, SpawnErr};
 use std::{pin::Pin, sync::Arc};
@@ -41,12 +43,17 @@ impl WorkerFactory for TaskFactory {
         let worker_term = term.clone();
         let make_work = self.make_work.clone();
         let before_work = self.before_work.clone();
+        // The wait for a warm-up is the only startup phase that a future has.
+        let has_startup_phase = term.work.leadership().is_some_and(Leadership::has_pending_warm_up);
         let work: Work = Box::pin(ElectedWorker::scope(term.work.children.elected_worker(), async move {
-            let has_awaited_warm_up = before_work.run(&worker_term).await;
+            let wait = before_work.run(&worker_term).await;
             // If the term began to end during the warm-up, the work would only be killed while it starts.
             // Skip it, so that the next term inherits the previous term's note (I9 in `docs/invariants.md`).
-            if has_awaited_warm_up && is_ending(&worker_term) {
+            if wait != Wait::None && is_ending(&worker_term) {
                 return Ok(());
+            }
+            if has_startup_phase {
+                report_start(&worker_term);
             }
             worker_term.work.begin();
             make_work(worker_term).await
@@ -54,12 +61,18 @@ impl WorkerFactory for TaskFactory {
 
         let (actor, join) =
             spawn_linked_on(TaskWorker, Job { work, term: term.clone() }, renewer, worker_runtime)?;
-        // A future has no separate startup phase, so it counts as started at once.
-        if let Some(leadership) = term.work.leadership() {
-            leadership.on_started.call(());
+        if !has_startup_phase {
+            report_start(&term);
         }
         let notify = Callback::new(move |notice| term.work.quiesce.on_notice(notice));
         Ok(SpawnedWorker { cell: Some(actor.get_cell()), join, notify })
+    }
+}
+
+/// Tells the election, if there is one, that the worker can do its work from now on.
+fn report_start(term: &Term) {
+    if let Some(leadership) = term.work.leadership() {
+        leadership.on_started.call(());
     }
 }
 

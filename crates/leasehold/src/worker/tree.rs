@@ -181,7 +181,7 @@ async fn spawn_root<A: Actor>(
     startup: Arc<Startup>,
     root: Root,
 ) -> Result<JoinHandle<()>, SpawnErr> {
-    before_work.run(&term).await;
+    before_work.run(&term).await.check().map_err(SpawnErr::StartupFailed)?;
     term.check().map_err(|lost| SpawnErr::StartupFailed(Box::new(lost)))?;
     let Tree { root: actor, args, name, stop } = make_tree(&*make, &term).await?;
 

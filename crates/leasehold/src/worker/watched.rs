@@ -3,6 +3,7 @@
 
 use super::{
     BeforeWork,
+    before_work::Wait,
     started::{OnNotice, Startup},
 };
 use crate::{
@@ -96,8 +97,9 @@ impl<W: Actor> Actor for WatchedWorker<W> {
         me: ActorRef<W::Msg>,
         WorkerArgs { before_work, make, on_notice }: WorkerArgs<W>,
     ) -> Result<W::State, ActorProcessingErr> {
-        let has_awaited_warm_up = before_work.run(&self.term).await;
-        if has_awaited_warm_up {
+        let wait = before_work.run(&self.term).await;
+        wait.check()?;
+        if wait != Wait::None {
             // The lease may have been lost during the wait.
             self.term.check()?;
         }

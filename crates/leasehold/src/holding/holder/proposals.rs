@@ -6,7 +6,7 @@
 //!
 //! A *hedge* is a proposal to a further member while an earlier one is still open. The group allows it when
 //! the observed warm-up times show that the earlier member is late. One shard at a time may also *guess*,
-//! which is to hedge without such evidence.
+//! which is to hedge without such evidence. A group with `keep_warm` has neither limit.
 
 use super::HolderMsg;
 use crate::{
@@ -120,6 +120,7 @@ impl Proposals {
             Successors::Undecided => return None,
             Successors::Named(members, inviter) => (members, &inviter.hedging),
         };
+        let Some(hedging) = hedging else { return Some(members.clone()) };
 
         // A further member is asked if no proposal is pending or a hedge is due. Before that, a shard may
         // send one hedge, and only with the group's permit to guess.
@@ -152,17 +153,17 @@ impl Proposals {
     /// members.
     pub(super) fn prefers(&self, first: &ReplicaId) -> bool {
         let Successors::Named(_, inviter) = &self.successors else { return false };
-        !inviter.hedging.appears_hung(first, self.proposal_age(first))
+        inviter.hedging.as_ref().is_none_or(|hedging| !hedging.appears_hung(first, self.proposal_age(first)))
     }
 
     /// Records in the group's statistics how long `candidate` took, and whether it overtook an earlier one.
     pub(super) fn on_ready(&self, candidate: &ReplicaId) {
-        if let Successors::Named(_, inviter) = &self.successors
+        if let Successors::Named(_, Inviter { hedging: Some(hedging), .. }) = &self.successors
             && let Some(open) = self.open.get(candidate)
         {
-            inviter.hedging.on_ready(candidate, open.opened_at.elapsed());
+            hedging.on_ready(candidate, open.opened_at.elapsed());
             if self.open.values().any(|other| other.opened_at < open.opened_at) {
-                inviter.hedging.on_hedge_won();
+                hedging.on_hedge_won();
             }
         }
     }
@@ -224,7 +225,7 @@ impl Proposals {
                 .get_or_insert_with(|| Instant::now() + self.min_check_interval),
         };
         let busy_guard = if self.open.is_empty() {
-            inviter.map(|inviter| inviter.hedging.add_first_choice(to))
+            inviter.and_then(|inviter| Some(inviter.hedging.as_ref()?.add_first_choice(to)))
         } else {
             None
         };

@@ -10,7 +10,7 @@
 use super::{DEBOUNCE, Group, TICK};
 use crate::{
     departure::{Departure, Hedging, Inviter, Successors},
-    election::{WarmUpObserver, WarmUpPool},
+    election::WarmUpObserver,
     handoff::{Ending, Kept},
     log_or_count,
     shards::{
@@ -32,8 +32,9 @@ const TARGET: &str = "leasehold::shards::group";
 /// The state of a replica that is leaving its group.
 pub(super) struct Leaving {
     departure: Departure,
-    /// Limits how often the elections ask a further successor while the first is still warming up.
-    hedging: Hedging,
+    /// Limits how often the elections ask a further successor while the first is still warming up. `None`
+    /// with `keep_warm`.
+    hedging: Option<Hedging>,
     /// Whether the roster shows that this replica is leaving.
     pub(super) is_announced: bool,
     /// Whether a quarantined member may start to take shards, because a quarantine for failed warm-ups is
@@ -186,12 +187,11 @@ impl Group {
     /// attempt.
     ///
     /// With `keep_warm`, the receiver continues a slow warm-up after the attempt, so a retry may succeed. Any
-    /// other failure counts at once.
+    /// other failure counts at once. So does that of a drain, which next asks the standby.
     fn retry_budget(&self, took: Duration) -> Duration {
+        let is_slow = took >= WarmUpObserver::overdue_after(self.settings.move_within);
         match &self.settings.warm_up_pool {
-            Some(pool) if took >= WarmUpObserver::overdue_after(self.settings.move_within) => {
-                pool.hang_timeout()
-            }
+            Some(pool) if is_slow && self.settings.weight > 0 => pool.time_limit,
             _ => Duration::ZERO,
         }
     }
@@ -221,10 +221,9 @@ impl Group {
             shard.leave(departure.clone());
         }
 
-        let late_after = self.settings.warm_up_pool.as_ref().map(WarmUpPool::late_after);
         let leaving = self.leaving.get_or_insert(Leaving {
             departure,
-            hedging: late_after.map(Hedging::with_fixed_delay).unwrap_or_default(),
+            hedging: self.settings.warm_up_pool.is_none().then(Hedging::default),
             is_announced: false,
             expects_new_taker: self.settings.warms_up && self.view.peers().quarantined > 0,
             worst_result: Stopped::Clean,

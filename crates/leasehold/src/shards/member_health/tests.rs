@@ -16,7 +16,6 @@ fn lease(shard: usize) -> LeaseName {
 struct Script {
     health: MemberHealth,
     peers: Peers,
-    blocks_others: bool,
     now: Instant,
 }
 
@@ -24,7 +23,7 @@ impl Script {
     fn after_crashes(crashes: usize) -> Self {
         let now = Instant::now();
         let health = MemberHealth::new(id('a'), 10 * SECOND, 30 * SECOND, crashes, now);
-        Self { health, peers: Peers { active: 3, quarantined: 0 }, blocks_others: false, now }
+        Self { health, peers: Peers { active: 3, quarantined: 0 }, now }
     }
 
     fn takeover_by_b(shard: usize) -> Change {
@@ -54,7 +53,7 @@ impl Script {
 
     fn verdict(&mut self) -> Verdict {
         let conditions = Conditions { weight: 1, peers: Some(self.peers), ..Conditions::default() };
-        self.health.judge(conditions, || self.blocks_others, self.now)
+        self.health.judge(conditions, self.now)
     }
 
     fn share_after(&mut self, seconds: u32) -> Share {
@@ -144,13 +143,22 @@ fn only_failures_of_different_shards_count_and_their_quarantine_does_not_grow() 
 }
 
 #[test]
-fn a_slow_member_says_so_and_is_in_quarantine_only_if_it_blocks_others() {
+fn a_member_whose_warm_ups_are_overdue_says_so_and_is_in_quarantine() {
     let mut script = Script::after_crashes(0);
-    for (blocks_others, share) in [(false, ACTIVE), (true, QUARANTINED)] {
-        script.blocks_others = blocks_others;
-        script.fail_warm_ups(&[0, 1, 2], WarmUpProgress::Overdue);
-        assert_eq!(script.share_after(1), share);
-        assert!(script.verdict().cause.is_some() && script.health.fails_warm_ups());
+    script.fail_warm_ups(&[0, 1, 2], WarmUpProgress::Overdue);
+    assert_eq!(script.share_after(1), QUARANTINED);
+    assert!(script.verdict().cause.is_some() && script.health.fails_warm_ups(script.now));
+}
+
+#[test]
+fn a_member_on_probation_takes_no_shards_while_some_are_vacant() {
+    let mut script = Script::after_crashes(0);
+    script.fail_warm_ups(&[0, 1, 2], WarmUpProgress::Overdue);
+    assert_eq!(script.seconds_in_quarantine(), 60);
+    for (seconds, has_vacancies, share) in [(1, true, QUARANTINED), (1, false, ACTIVE), (180, true, ACTIVE)] {
+        script.share_after(seconds);
+        script.health.on_vacancies(|| has_vacancies, script.now);
+        assert_eq!(script.share_after(0), share);
     }
 }
 

@@ -37,14 +37,11 @@ pub(super) struct FailureStreak {
     since: Instant,
     /// The error of the warm-up that completed the streak.
     pub(super) error: Arc<str>,
-    /// Whether that warm-up timed out, rather than failing with an error of its own.
-    pub(super) is_slow: bool,
 }
 
 impl WarmUps {
     /// Records that a warm-up for `shard` has begun or ended.
     pub(super) fn on_progress(&mut self, shard: &LeaseName, progress: WarmUpProgress, now: Instant) {
-        let is_slow = matches!(progress, WarmUpProgress::Overdue(_));
         match progress {
             WarmUpProgress::Begun => {
                 self.running_count += 1;
@@ -54,7 +51,7 @@ impl WarmUps {
             WarmUpProgress::Failed(error) | WarmUpProgress::Overdue(error) => {
                 let is_replica_at_fault = self.on_failure(shard, now);
                 if is_replica_at_fault {
-                    self.streak.get_or_insert(FailureStreak { since: now, error, is_slow });
+                    self.streak.get_or_insert(FailureStreak { since: now, error });
                 }
             }
             WarmUpProgress::Cancelled => {}

@@ -4,13 +4,10 @@
 //! But only the holder knows that a move has failed. So it departs from the plan, and offers another shard or
 //! asks another member. The receiver does not expect that shard, so the holder *invites* it to campaign.
 
-use super::{Shard, View, costs_of};
-use crate::{
-    presence::Share,
-    shards::assignment::{self, Member, by_load},
-};
+use super::{Shard, View};
+use crate::shards::assignment::{Member, by_load};
 use leasehold_core::{LeaseName, ReplicaId};
-use std::{collections::BTreeSet, time::Duration};
+use std::time::Duration;
 
 impl Shard {
     /// Returns a sort key: shards with the lowest penalty move first. A shard that is suspected of crashing
@@ -89,31 +86,5 @@ impl View {
     pub(in crate::shards) fn needs_invitation(&self, name: &LeaseName) -> bool {
         self.is_by_load
             || self.shards.get(name).is_some_and(|shard| shard.is_substitute || shard.failed_moves > 0)
-    }
-
-    /// Returns whether the other members would move shards among themselves, if this replica and all members
-    /// that wait for a shard were left out.
-    /// If so, this replica holds up their balancing by being slow to receive its shards.
-    pub(in crate::shards) fn blocks_others(&self) -> bool {
-        let pending = self.shards.values().filter(|shard| shard.owner != shard.target);
-        let excluded_members: BTreeSet<_> =
-            pending.filter_map(|shard| shard.target.as_ref()).chain([&self.me]).collect();
-        let (ids, members): (Vec<_>, Vec<_>) =
-            self.takers.iter().filter(|(taker, _)| !excluded_members.contains(taker)).cloned().unzip();
-
-        // Make a trial plan for the remaining members, and see whether it moves any shard.
-        let index_of = |replica: &ReplicaId| ids.binary_search(replica).ok();
-        let takes_part = |holder: &ReplicaId| {
-            index_of(holder).is_some() || self.members.get(holder) == Some(&Share::Draining)
-        };
-        let held_shards = self.shards.values().filter(|shard| shard.holder().is_some_and(takes_part));
-        let shards: Vec<_> = held_shards.clone().map(|shard| shard.for_plan(index_of)).collect();
-        let targets = match &self.loads {
-            Some(loads) if self.is_by_load => {
-                by_load::targets(&members, &shards, &costs_of(held_shards, loads))
-            }
-            _ => assignment::targets(&members, &shards),
-        };
-        shards.iter().zip(targets).any(|(shard, target)| shard.owner != target)
     }
 }

@@ -16,4 +16,5 @@ mod saturation;
 mod standbys;
 mod stops;
 mod suspects;
+mod unserved;
 mod warm_ups;

@@ -1,14 +1,20 @@
 //! Elections that keep warm.
 
 use super::player::{HANGS, to};
-use crate::actors::stage::{Lines, MS, SECOND, Stage, TTL, leader_on, leads};
+use crate::actors::stage::{Lines, MS, SECOND, Stage, TTL, leader_on, leads, obeys};
 use futures_util::FutureExt;
-use leasehold::{BoxError, Election, ElectionBuilder, Notice, Stopped, Term, Tree, Worker, handoff::Ending};
+use leasehold::{
+    BoxError, Election, ElectionBuilder, Happening, Node, Notice, Stopped, Term, Tree, Worker,
+    handoff::Ending,
+};
 use leasehold_core::StoreErrorKind;
 use leasehold_testkit::Fault;
 use ractor::{Actor, ActorRef};
 use std::{
-    sync::atomic::{AtomicU32, Ordering::Relaxed},
+    sync::{
+        Arc,
+        atomic::{AtomicU32, Ordering::Relaxed},
+    },
     time::Duration,
 };
 use tokio::{
@@ -164,14 +170,60 @@ async fn a_worker_waits_for_a_running_warm_up_without_counting_as_silent() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_worker_starts_cold_once_a_warm_up_has_run_for_a_minute() {
-    for (age, gap) in [(10, 50), (100, 2)] {
+async fn a_worker_starts_cold_once_a_warm_up_has_run_for_ten_minutes() {
+    for (age, gap) in [(10, 590), (100, 500), (700, 2)] {
         let stage = Stage::new();
         let vacate = leader(&stage).await;
         let mut standby = Standby::join(candidate(&stage, "a", |_| Some(HANGS)).await, Form::Future).await;
         sleep(age * SECOND).await;
         vacate.await;
         assert_eq!(standby.next_start().await, (gap, None));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_worker_that_waits_never_starts_if_another_candidate_is_warm_first() {
+    for form in FORMS {
+        let stage = Stage::new();
+        let vacate = leader(&stage).await;
+        let mut slow = Standby::join(candidate(&stage, "a", |_| Some(HANGS)).await, form).await;
+        vacate.await;
+        leads(&slow.election).await;
+        let mut quick = Standby::join(candidate(&stage, "b", |_| Some(20 * SECOND)).await, form).await;
+        assert_eq!(quick.next_start().await, (20, Some(1)), "I35: {form:?}");
+        assert!(slow.starts.try_recv().is_err(), "{form:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_replica_whose_warm_up_fails_has_warmed_up_and_stays_so() {
+    let stage = Stage::new();
+    let _vacate = leader(&stage).await;
+    let takes = |number| (number > 1).then_some(HANGS);
+    let standby = Standby::join(candidate(&stage, "a", takes).await, Form::Future).await;
+    for _ in 0..3 {
+        assert!(standby.election.has_warmed_up());
+        sleep(5 * SECOND).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_gap_of_a_handoff_includes_the_wait_for_the_warm_up() {
+    for form in FORMS {
+        let stage = Stage::new();
+        let (sender, mut gaps) = mpsc::unbounded_channel();
+        let node =
+            Node::builder(Arc::new(stage.memory.peer())).clock(stage.clock.clone()).observe(move |event| {
+                if let Happening::Handoff { gap: Some(gap), .. } = event.what {
+                    sender.send(gap).unwrap();
+                }
+            });
+        let leader = node.start().await.unwrap().election("l").lead(obeys).await.unwrap();
+        leads(&leader).await;
+        let _standby = Standby::join(candidate(&stage, "a", |_| Some(17 * SECOND)).await, form).await;
+        assert_eq!(leader.stop(20 * SECOND).await, Stopped::Clean, "{form:?}");
+        // The search ends after half of the stop.
+        assert_eq!(gaps.recv().await.unwrap().as_secs_f64().round() as u64, 7, "{form:?}");
     }
 }
 

@@ -59,15 +59,18 @@ async fn a_new_member_gets_its_share_soon_after_a_long_failure_of_warm_ups() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn members_that_only_warm_up_slowly_get_vacant_shards() {
-    let mut fleet = Fleet::of(2, 12).await;
-    fleet.record().warming = 20 * SECOND;
-    fleet.join("a").await;
-    fleet.join("b").await;
-    assert_no_quarantine_for(&fleet, 70).await;
-    fleet.kill(&["r0"], true).await;
-    fleet.until_led().await;
-    assert!(fleet.loads()[2] <= 9, "{:?}", fleet.loads());
+async fn members_that_all_warm_up_slowly_share_the_vacant_shards() {
+    // The crash comes during their quarantine, and during the probation after it.
+    for seconds in [70, 130] {
+        let mut fleet = Fleet::of(1, 12).await;
+        fleet.record().warming = 20 * SECOND;
+        fleet.join("a").await;
+        fleet.join("b").await;
+        sleep(seconds * SECOND).await;
+        fleet.kill(&["r0"], true).await;
+        assert!(fleet.until_led().await < SECOND, "after {seconds} s");
+        assert!(fleet.loads().iter().all(|load| *load <= 9), "{:?} after {seconds} s", fleet.loads());
+    }
 }
 
 #[tokio::test(start_paused = true)]

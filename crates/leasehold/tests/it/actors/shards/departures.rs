@@ -338,3 +338,25 @@ async fn a_lost_invitation_is_repeated_with_its_proposal() {
     fleet.until_led().await;
     assert_warm(&fleet);
 }
+
+#[tokio::test(start_paused = true)]
+#[ignore = "takes long"]
+async fn extended_seven_of_eight_members_that_stop_at_once_hand_all_shards_over() {
+    let mut cold = Vec::new();
+    for (apart, latency) in [(0, 0), (2, 5), (20, 20)] {
+        let mut fleet = Fleet::of(8, 256).await;
+        fleet.record().warming = 500 * MS;
+        for replica in fleet.replicas.values() {
+            replica.faults.everything(&Fault::Slow(latency * MS));
+        }
+        let mut exits = Vec::new();
+        for replica in 0..7 {
+            exits.push(begin_exit(&mut fleet, &format!("r{replica}"), 18 * SECOND));
+            sleep(apart * MS).await;
+        }
+        assert!(join_all(exits).await.into_iter().all(|exit| exit.unwrap() == Stopped::Clean), "{apart}");
+        fleet.until_led().await;
+        cold.push(cold_terms(&fleet));
+    }
+    assert_eq!(cold, [0; 3], "I31");
+}

@@ -91,7 +91,9 @@ async fn deploy(replicas: usize, count: u32) {
         let mut fleet = at_rest(replicas, count, warm).await;
         let mut busiest = 0;
         for step in 0..replicas {
-            fleet.join_with(&format!("n{step}"), warm).await;
+            let id = format!("n{step}");
+            fleet.join_with(&id, warm).await;
+            fleet.replicas[&id].shards.warmed_up().await;
             sleep(5 * SECOND).await;
             let _ = fleet.replicas.remove(&format!("r{step}")).unwrap().node.shutdown(shutdown).await;
             fleet.until_led().await;
@@ -102,7 +104,7 @@ async fn deploy(replicas: usize, count: u32) {
             "a deploy of {count} on {replicas}, stops of {shutdown:?}: {each:.2} warm-ups for each shard"
         );
         assert!(
-            each <= 3.5 && busiest <= count as usize / replicas + 1,
+            each <= 4.5 && busiest <= 2 * count as usize / replicas,
             "{each}, and {busiest} on one member"
         );
         assert_warm(&fleet);
@@ -111,13 +113,13 @@ async fn deploy(replicas: usize, count: u32) {
 
 #[tokio::test(start_paused = true)]
 #[ignore = "takes long"]
-async fn a_deploy_follows_the_plan_and_not_the_warm_standbys() {
+async fn a_deploy_that_waits_for_readiness_gives_no_member_more_than_twice_its_share() {
     deploy(4, 16).await;
 }
 
 #[tokio::test(start_paused = true)]
 #[ignore = "takes long"]
-async fn extended_a_large_deploy_loads_each_shard_about_three_times() {
+async fn extended_a_large_deploy_loads_each_shard_about_four_times() {
     deploy(8, 64).await;
 }
 

@@ -1,0 +1,178 @@
+//! The seconds in which shards with a state are unserved. A term that waits for a load does not serve. Each test
+//! also checks that no shard waits for a load beside a finished copy, and prints the figures of the guide.
+
+mod feeds;
+
+use super::fleet::DOWN;
+use crate::actors::stage::{MS, SECOND, TTL};
+use feeds::{Feeds, Release, Totals};
+use futures_util::future::join_all;
+use leasehold_testkit::Fault;
+use std::time::Duration;
+use tokio::time::sleep;
+
+const GROUP: Release = Release {
+    shards: Some(12),
+    keeps_warm: true,
+    load: Some(Duration::from_secs(20)),
+    source_capacity: usize::MAX,
+    move_within: Duration::from_secs(45),
+};
+const ELECTION: Release = Release { shards: None, ..GROUP };
+const SLOW_WITH_DEFAULTS: Release =
+    Release { load: Some(Duration::from_secs(90)), move_within: Duration::from_secs(30), ..GROUP };
+/// The times of `ops/kubernetes/service.yaml`.
+const PROBE_PERIOD: Duration = Duration::from_secs(2);
+const PRE_STOP: Duration = Duration::from_secs(5);
+const STOP_WITHIN: Duration = Duration::from_secs(20);
+
+/// Replaces all replicas as a Deployment does with `maxSurge: 1`: the next pod starts while the last one stops.
+async fn deploy(replicas: usize, release: Release, stop_within: Duration) -> Totals {
+    let mut feeds = Feeds::start(replicas, release).await;
+    let begun = tokio::time::Instant::now();
+    let mut stops = Vec::new();
+    for step in 0..replicas {
+        sleep(3 * SECOND).await;
+        let id = format!("n{step}");
+        feeds.add(&id, release).await;
+        feeds.until_ready(&id).await;
+        sleep(PROBE_PERIOD).await;
+        stops.push(feeds.stop(&format!("r{step}"), PRE_STOP, stop_within));
+    }
+    assert!(join_all(stops).await.iter().all(Result::is_ok));
+    let took = begun.elapsed();
+    sleep(60 * SECOND).await;
+    let totals = feeds.take_totals().await;
+    println!("a deploy on {replicas} takes {took:?}: {totals:?}; {release:?}");
+    totals
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_deploy_of_a_group_costs_no_second() {
+    assert!(deploy(3, GROUP, STOP_WITHIN).await.unserved < SECOND);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_deploy_of_an_election_costs_no_second() {
+    for release in [ELECTION, Release { shards: None, ..SLOW_WITH_DEFAULTS }] {
+        assert!(deploy(3, release, STOP_WITHIN).await.unserved < SECOND);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+#[ignore = "takes long"]
+async fn a_deploy_of_eight_members_costs_no_second_and_overloads_none() {
+    let totals = deploy(8, Release { shards: Some(32), ..GROUP }, STOP_WITHIN).await;
+    assert!(totals.unserved < SECOND && totals.busiest <= 8, "{totals:?}");
+}
+
+#[tokio::test(start_paused = true)]
+#[ignore = "takes long"]
+async fn a_deploy_costs_no_second_although_loads_outlast_the_default_limits() {
+    assert!(deploy(3, SLOW_WITH_DEFAULTS, STOP_WITHIN).await.unserved < SECOND);
+}
+
+#[tokio::test(start_paused = true)]
+#[ignore = "takes long"]
+async fn a_deploy_costs_no_second_although_loads_slow_each_other_down() {
+    assert!(deploy(3, Release { source_capacity: 4, ..GROUP }, 60 * SECOND).await.unserved < SECOND);
+}
+
+#[tokio::test(start_paused = true)]
+#[ignore = "takes long"]
+async fn without_copies_a_deploy_costs_no_second_if_the_stop_has_time_for_the_loads() {
+    assert!(deploy(3, Release { keeps_warm: false, ..GROUP }, 60 * SECOND).await.unserved < SECOND);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_leaver_prefers_a_copy_to_a_newcomer_that_still_loads() {
+    for load in [GROUP.load, None] {
+        let mut feeds = Feeds::start(3, GROUP).await;
+        feeds.add("new", Release { load, ..GROUP }).await;
+        feeds.stop("r0", 2 * SECOND, STOP_WITHIN).await.unwrap();
+        assert!(feeds.take_totals().await.unserved < SECOND, "{load:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+#[ignore = "takes long"]
+async fn a_replaced_copy_outlasts_the_slow_load_of_the_new_standby() {
+    let mut feeds = Feeds::start(3, SLOW_WITH_DEFAULTS).await;
+    feeds.add("new", SLOW_WITH_DEFAULTS).await;
+    sleep(70 * SECOND).await;
+    feeds.crash("r0").await;
+    assert!(feeds.take_totals().await.unserved < SECOND);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_term_whose_load_hangs_goes_to_the_first_replica_that_has_a_copy() {
+    for release in [GROUP, ELECTION] {
+        let mut feeds = Feeds::start(1, release).await;
+        feeds.add("hung", Release { load: None, ..release }).await;
+        sleep(5 * SECOND).await;
+        feeds.crash("r0").await;
+        sleep(5 * SECOND).await;
+        feeds.add("healthy", release).await;
+        feeds.take_totals().await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+#[ignore = "takes long"]
+async fn the_copies_serve_soon_after_an_outage_of_about_one_ttl() {
+    for release in [GROUP, ELECTION] {
+        // A request that hangs is not answered when the store returns, and must first time out.
+        for (fault, limit) in [(DOWN, 6 * SECOND), (Fault::Hang, TTL)] {
+            for seconds in 8..=12 {
+                let feeds = Feeds::start(3, release).await;
+                sleep(seconds * 700 * MS).await;
+                feeds.outage(&fault, seconds * SECOND).await;
+                let gap = feeds.until_served().await;
+                println!(
+                    "{:?} shards, {fault:?} for {seconds} s: {gap:?} unserved afterwards",
+                    release.shards
+                );
+                assert!(gap <= limit, "{gap:?}");
+                feeds.take_totals().await;
+            }
+        }
+    }
+}
+
+/// The times cover a quarantine, and the pause in which the member is tried again.
+#[tokio::test(start_paused = true)]
+#[ignore = "takes long"]
+async fn a_member_whose_loads_hang_gets_no_shard_of_one_that_crashes() {
+    let release = Release { keeps_warm: false, load: Some(5 * SECOND), ..SLOW_WITH_DEFAULTS };
+    for seconds in [70, 100, 130, 150, 250] {
+        let mut feeds = Feeds::start(3, release).await;
+        feeds.add("hung", Release { load: None, ..release }).await;
+        sleep(seconds * SECOND).await;
+        feeds.crash("r0").await;
+        let gap = feeds.until_served().await;
+        println!("a crash {seconds} s after the start of a member that hangs: {gap:?} unserved");
+        assert!(gap <= 6 * SECOND, "{gap:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_new_replica_is_ready_when_its_copies_are_loaded() {
+    // The second of two members stands by for all shards, and loads four at once.
+    for (release, seconds) in [(ELECTION, 20), (GROUP, 60), (Release { keeps_warm: false, ..GROUP }, 0)] {
+        let release = Release { move_within: SECOND, ..release };
+        let mut feeds = Feeds::start(1, release).await;
+        feeds.add("new", release).await;
+        let waited = feeds.until_ready("new").await.as_secs();
+        assert!((seconds * 2 / 3..=seconds).contains(&waited), "{waited} s for {release:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+#[ignore = "takes long"]
+async fn a_replica_whose_loads_hang_is_ready_after_ten_minutes() {
+    for release in [ELECTION, GROUP] {
+        let mut feeds = Feeds::start(1, release).await;
+        feeds.add("hung", Release { load: None, ..release }).await;
+        assert_eq!(feeds.until_ready("hung").await.as_secs_f64().round() as u64, 600);
+    }
+}
