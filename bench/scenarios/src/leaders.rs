@@ -21,7 +21,8 @@ pub(crate) fn scenarios() -> Vec<Scenario> {
         }
     }
     // A large group takes long to simulate. It runs only the deploy, in which a bad placement adds up.
-    for workload in workloads().into_iter().filter(|workload| workload.warm_up >= 6 * SECOND) {
+    let is_slow = |workload: &Workload| workload.warm_up >= 6 * SECOND && !workload.keeps_warm;
+    for workload in workloads().into_iter().filter(is_slow) {
         scenarios.push(scenario(
             Layout::Shards { count: 64, replicas: 8 },
             "deploy",
@@ -33,8 +34,8 @@ pub(crate) fn scenarios() -> Vec<Scenario> {
     scenarios
 }
 
-/// A shutdown of 20 s leaves 9 s for a warm-up, and 18 s for all. So the longest warm-up and flush are too slow.
-fn workloads() -> [Workload; 9] {
+/// A shutdown of 20 s leaves 9 s for a warm-up, and 18 s for all. So the longest warm-ups and flush are too slow.
+fn workloads() -> [Workload; 12] {
     let instant = Workload::default();
     let brief = Workload { flush: 500 * MS, ..instant };
     [
@@ -47,6 +48,9 @@ fn workloads() -> [Workload; 9] {
         Workload { warm_up: 6 * SECOND, ..brief },
         Workload { warm_up: 6 * SECOND, shares_source: true, ..brief },
         Workload { warm_up: 10 * SECOND, ..brief },
+        Workload { warm_up: 2 * SECOND, keeps_warm: true, ..brief },
+        Workload { warm_up: 6 * SECOND, shares_source: true, keeps_warm: true, ..brief },
+        Workload { warm_up: 20 * SECOND, keeps_warm: true, ..brief },
     ]
 }
 

@@ -15,7 +15,12 @@ pub(crate) struct Figure {
 
 impl Figure {
     pub(crate) fn time(name: &'static str, time: Duration) -> Self {
-        Self { name, value: time.as_secs_f64(), tolerance: 0.5 }
+        Self::total_time(name, time, 1)
+    }
+
+    /// A sum of `parts` times, each of which has the tolerance of a time.
+    pub(crate) fn total_time(name: &'static str, time: Duration, parts: u32) -> Self {
+        Self { name, value: time.as_secs_f64(), tolerance: 0.5 * f64::from(parts) }
     }
 
     pub(crate) fn count(name: &'static str, count: u32, tolerance: u32) -> Self {

@@ -1,9 +1,11 @@
 //! What happens to a fleet. In an election, replica 0 leads, and the others wait in the order of their numbers.
 
+use std::future::pending;
 use std::time::Duration;
 
 use anyhow::Result;
 use futures_util::future::{join_all, try_join_all};
+use futures_util::stream::{FuturesUnordered, StreamExt};
 use tokio::time::sleep;
 
 use super::fleet::{Fleet, SETTLE};
@@ -20,6 +22,8 @@ pub(super) enum Event {
     Deploy,
     /// No step waits for the stop before it, as in a Deployment of Kubernetes.
     OverlappingDeploy,
+    /// Like that, but an old replica stops only when the new one has loaded its copies.
+    DeployWhenWarm,
     /// Each replica stops, and then starts under the same id, as in a StatefulSet.
     Restart,
     ScaleOut,
@@ -38,9 +42,10 @@ pub(super) enum Event {
 }
 
 impl Event {
-    pub(super) const ALL: [(&str, Self); 17] = [
+    pub(super) const ALL: [(&str, Self); 19] = [
         ("deploy", Self::Deploy),
         ("deploy-overlapping", Self::OverlappingDeploy),
+        ("deploy-when-warm", Self::DeployWhenWarm),
         ("restart", Self::Restart),
         ("scale-out", Self::ScaleOut),
         ("stop", Self::Stop),
@@ -55,11 +60,15 @@ impl Event {
         ("stop-store-refuses", Self::StopWithLinks(LinkState::Refusing)),
         ("crash", Self::Crash),
         ("outage-2s", Self::Outage(Duration::from_secs(2))),
+        ("outage-10s", Self::Outage(Duration::from_secs(10))),
         ("outage-15s", Self::Outage(Duration::from_secs(15))),
     ];
 
     /// Without a warm-up, some events are the same as others.
     pub(super) fn applies_to(self, workload: &Workload) -> bool {
+        if matches!(self, Self::DeployWhenWarm) {
+            return workload.keeps_warm;
+        }
         let needs_warm_up =
             matches!(self, Self::StopBesideFault(_) | Self::StopTwo { is_successor_ready: true });
         !needs_warm_up || workload.has_warm_up()
@@ -85,6 +94,28 @@ impl Event {
             }
             Self::OverlappingDeploy => {
                 try_join_all((0..replicas).map(|old| replace_after(old * (SECOND + READY), old))).await?;
+            }
+            Self::DeployWhenWarm => {
+                let mut stops = FuturesUnordered::new();
+                for old in 0..replicas {
+                    let start = async {
+                        fleet.add(replicas + old).await?;
+                        sleep(READY).await;
+                        fleet.until_warm(replicas + old).await;
+                        anyhow::Ok(())
+                    };
+                    // The stops of earlier steps go on meanwhile.
+                    let finish_stops = async {
+                        while stops.next().await.is_some() {}
+                        pending().await
+                    };
+                    tokio::select! {
+                        result = start => result?,
+                        () = finish_stops => {}
+                    }
+                    stops.push(stop_after(READY, old));
+                }
+                while stops.next().await.is_some() {}
             }
             Self::Restart => {
                 for replica in 0..replicas {

@@ -53,6 +53,7 @@ impl Layout {
                 let mut election = node.election(NAME);
                 if program.workload.has_warm_up() {
                     election = election.warm_up(move || warming.clone().warm_up());
+                    election = election.keep_warm(program.workload.keeps_warm);
                 }
                 Box::new(election.lead(move |term| program.clone().work(0, term)).await?)
             }
@@ -60,6 +61,7 @@ impl Layout {
                 let mut group = node.shards(NAME, count);
                 if program.workload.has_warm_up() {
                     group = group.warm_up(move |_| warming.clone().warm_up());
+                    group = group.keep_warm(program.workload.keeps_warm);
                 }
                 Box::new(group.lead(move |shard, term| program.clone().work(shard, term)).await?)
             }
@@ -113,7 +115,7 @@ impl Fleet {
         }
         let began = Instant::now();
         sleep(SETTLE + 2 * SECOND).await;
-        while !fleet.record.is_at_rest(share) {
+        while !fleet.record.is_at_rest(share) || fleet.is_loading() {
             ensure!(began.elapsed() < 10 * SETTLE, "the new fleet does not come to rest");
             sleep(SECOND).await;
         }
@@ -128,6 +130,18 @@ impl Fleet {
         let handle = self.layout.lead(&process.node, program.clone()).await?;
         self.running.borrow_mut().insert(number, Replica { process, program, _handle: handle });
         Ok(())
+    }
+
+    fn is_loading(&self) -> bool {
+        self.workload.keeps_warm && self.running.borrow().values().any(|replica| replica.program.is_loading())
+    }
+
+    /// Waits until a replica that keeps warm has no running warm-up, as its readiness probe would. This asks the
+    /// program, because 0.1.10 does not say when it has warmed up.
+    pub(super) async fn until_warm(&self, number: u32) {
+        while self.workload.keeps_warm && self.running.borrow()[&number].program.is_loading() {
+            sleep(250 * MS).await;
+        }
     }
 
     /// Shuts a replica down, and then ends its process.

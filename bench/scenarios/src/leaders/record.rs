@@ -116,7 +116,7 @@ impl Record {
         // In a group, a race can decide where a single shard goes. After an outage, races place all of them.
         let tolerance = u32::from(state.leases > 1);
         Ok(vec![
-            Figure::time("idle", totals.idle / state.leases),
+            Figure::total_time("unserved", totals.idle, state.leases),
             Figure::time("longest gap", totals.longest_gap),
             Figure::count("cold starts", totals.cold_starts, tolerance),
             Figure::count("busiest", totals.busiest, 2 * tolerance),

@@ -16,6 +16,7 @@ pub(super) struct Workload {
     pub(super) warm_up: Duration,
     /// Whether all loads read from one source, which serves the leases of one replica at full speed.
     pub(super) shares_source: bool,
+    pub(super) keeps_warm: bool,
     /// The time before a worker with its state begins to work. It cannot be cut short.
     pub(super) start: Duration,
     pub(super) flush: Duration,
@@ -31,7 +32,8 @@ impl fmt::Display for Workload {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let [warm_up, start, flush] = [self.warm_up, self.start, self.flush].map(|time| time.as_secs_f64());
         let source = if self.shares_source { "-shared" } else { "" };
-        write!(f, "warm-up={warm_up}{source},start={start},flush={flush}")
+        let kept = if self.keeps_warm { "-kept" } else { "" };
+        write!(f, "warm-up={warm_up}{source}{kept},start={start},flush={flush}")
     }
 }
 
@@ -77,18 +79,25 @@ pub(super) struct Program {
     pub(super) record: Record,
     source: Source,
     fault: Arc<OnceLock<WarmUpFault>>,
+    /// Each running warm-up holds a weak reference.
+    warm_ups: Arc<()>,
 }
 
 impl Program {
     pub(super) fn new(replica: u32, workload: Workload, source: Source, record: Record) -> Self {
-        Self { replica, workload, record, source, fault: Arc::default() }
+        Self { replica, workload, record, source, fault: Arc::default(), warm_ups: Arc::default() }
     }
 
     pub(super) fn break_warm_ups(&self, fault: WarmUpFault) {
         self.fault.get_or_init(|| fault);
     }
 
+    pub(super) fn is_loading(&self) -> bool {
+        Arc::weak_count(&self.warm_ups) > 0
+    }
+
     pub(super) async fn warm_up(self) -> Result<LoadedState, BoxError> {
+        let _running = Arc::downgrade(&self.warm_ups);
         self.record.on_warm_up();
         match self.fault.get() {
             Some(WarmUpFault::Hangs) => pending().await,
