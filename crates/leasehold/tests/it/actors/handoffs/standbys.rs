@@ -220,7 +220,9 @@ async fn the_gap_of_a_handoff_includes_the_wait_for_the_warm_up() {
             });
         let leader = node.start().await.unwrap().election("l").lead(obeys).await.unwrap();
         leads(&leader).await;
-        let _standby = Standby::join(candidate(&stage, "a", |_| Some(17 * SECOND)).await, form).await;
+        // If nobody is ready, the candidate that was asked last gets the lease.
+        let _first = Standby::join(candidate(&stage, "a", |_| Some(HANGS)).await, form).await;
+        let _second = Standby::join(candidate(&stage, "b", |_| Some(17 * SECOND)).await, form).await;
         assert_eq!(leader.stop(20 * SECOND).await, Stopped::Clean, "{form:?}");
         // The search ends after half of the stop.
         assert_eq!(gaps.recv().await.unwrap().as_secs_f64().round() as u64, 7, "{form:?}");
