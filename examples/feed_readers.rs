@@ -15,7 +15,7 @@ use std::{fs, io, time::Duration};
 use tokio::{
     sync::oneshot,
     task::{JoinHandle, spawn_blocking},
-    time::{sleep, timeout},
+    time::sleep,
 };
 
 /// Fixed for the life of a group. A real service takes several times as many as it will ever have replicas.
@@ -74,6 +74,7 @@ impl Subscribers {
         Ok(subscribers)
     }
 
+    /// Applies the whole lines of the log. The rest of a line may still be written. Cancel safe.
     async fn catch_up(&mut self) -> io::Result<()> {
         let path = format!("subscribers-{}.log", self.shard);
         let log = match spawn_blocking(|| fs::read_to_string(path)).await? {
@@ -100,17 +101,27 @@ impl Follower {
     async fn start(shard: u32) -> Result<Self, BoxError> {
         let mut subscribers = Subscribers::load(shard).await?;
         println!("shard {shard} stands by");
-        let (stop, mut stopped) = oneshot::channel();
+        let (stop, stopped) = oneshot::channel();
         let task = tokio::spawn(async move {
-            while timeout(INTERVAL, &mut stopped).await.is_err() {
-                // A follower that gave up would still count as warm, so it tries again after any error.
-                if let Err(error) = subscribers.catch_up().await {
-                    eprintln!("the standby of shard {shard} falls behind: {error}");
-                }
+            // The stop interrupts a read, so that a dead connection cannot hold up a takeover.
+            tokio::select! {
+                _ = stopped => {}
+                () = Self::follow(&mut subscribers) => {}
             }
             subscribers
         });
         Ok(Self { stop, task })
+    }
+
+    /// Applies only what is committed. It leaves the feed alone, because it would run ahead of the reader's checkpoint.
+    async fn follow(subscribers: &mut Subscribers) {
+        loop {
+            sleep(INTERVAL).await;
+            // A follower that gave up would still count as warm, so it tries again after any error.
+            if let Err(error) = subscribers.catch_up().await {
+                eprintln!("the standby of shard {} falls behind: {error}", subscribers.shard);
+            }
+        }
     }
 
     async fn stop(self) -> Result<Subscribers, BoxError> {

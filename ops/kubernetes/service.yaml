@@ -10,7 +10,11 @@ metadata:
   name: shop
 spec:
   replicas: 3
+  # With `keep_warm`, a new pod is ready only when it has loaded its copies, after ten minutes at the latest. The default of 600
+  # would mark such a rollout as failed.
+  progressDeadlineSeconds: 900
   strategy:
+    # One pod at a time, and only once its replacement is ready. The default of 25% can stop a shard's holder and standby together.
     rollingUpdate: { maxSurge: 1, maxUnavailable: 0 }
   selector:
     matchLabels: { app: shop }
@@ -92,6 +96,7 @@ spec:
   ports:
   - { name: http, port: 80, targetPort: http }
 ---
+# A drain of nodes also evicts one pod at a time, and then waits until its replacement is ready.
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:

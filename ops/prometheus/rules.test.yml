@@ -345,6 +345,41 @@ tests:
               runbook_url: docs/runbook.md#leaseholdcrontabreloadfailed
       - { alertname: LeaseholdCrontabReloadFailed, eval_time: 14m, exp_alerts: [] }
 
+  - name: shards that stay without a copy are reported, and those that get one soon are not
+    interval: 1m
+    input_series:
+      - { series: 'leasehold_shards{job="feeds",lease="alone",instance="a"}', values: "8x45" }
+      - { series: 'leasehold_standbys_warm{job="feeds",lease="alone",instance="a"}', values: "4x5 0x40" }
+      - { series: 'leasehold_shards{job="feeds",lease="deployed",instance="a"}', values: "8x45" }
+      - { series: 'leasehold_standbys_warm{job="feeds",lease="deployed",instance="a"}', values: "4x45" }
+      - { series: 'leasehold_standbys_warm{job="feeds",lease="deployed",instance="b"}', values: "4x5 1x15 4x25" }
+      - { series: 'leasehold_shards{job="feeds",lease="stateless",instance="a"}', values: "8x45" }
+    alert_rule_test:
+      - { alertname: LeaseholdCopiesMissing, eval_time: 20m, exp_alerts: [] }
+      - alertname: LeaseholdCopiesMissing
+        eval_time: 40m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: feeds, lease: alone }
+            exp_annotations:
+              summary: "Group alone has shards without a warm standby"
+              description: "For 30 minutes, some shards have had no copy. If their holder stops or crashes, they stand still for a whole load."
+              runbook_url: docs/runbook.md#leaseholdcopiesmissing
+
+  - name: a worker whose warm-up hangs is reported, and one that waits for a minute is not
+    interval: 1m
+    input_series:
+      - { series: 'leasehold_workers_waiting{job="feeds",lease="hung"}', values: "0 1x10" }
+      - { series: 'leasehold_workers_waiting{job="feeds",lease="loading"}', values: "0x4 3 3 0x5" }
+    alert_rule_test:
+      - alertname: LeaseholdWorkersWaiting
+        eval_time: 6m
+        exp_alerts:
+          - exp_labels: { severity: critical, job: feeds, lease: hung }
+            exp_annotations:
+              summary: "Workers of hung wait for their warm-ups"
+              description: "For 3 minutes, leases have been held without work, because no replica has finished loading their state."
+              runbook_url: docs/runbook.md#leaseholdworkerswaiting
+
   - name: a shard that keeps failing is vacant, and those of a crashed replica are not for long
     interval: 15s
     input_series:

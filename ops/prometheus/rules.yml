@@ -276,6 +276,27 @@ groups:
           description: "It gets no shards of {{ $labels.lease }} while another member can take them. If a rollout is under way, stop it."
           runbook_url: docs/runbook.md#leaseholdwarmupsfail
 
+      - alert: LeaseholdCopiesMissing
+        # Only groups that keep warm have the first metric. The wait is longer than a warm-up may take.
+        expr: sum by (namespace, job, lease) (leasehold_standbys_warm) < max by (namespace, job, lease) (leasehold_shards)
+        for: 30m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Group {{ $labels.lease }} has shards without a warm standby"
+          description: "For 30 minutes, some shards have had no copy. If their holder stops or crashes, they stand still for a whole load."
+          runbook_url: docs/runbook.md#leaseholdcopiesmissing
+
+      - alert: LeaseholdWorkersWaiting
+        expr: sum by (namespace, job, lease) (leasehold_workers_waiting) > 0
+        for: 3m
+        labels:
+          severity: critical
+        annotations:
+          summary: "Workers of {{ $labels.lease }} wait for their warm-ups"
+          description: "For 3 minutes, leases have been held without work, because no replica has finished loading their state."
+          runbook_url: docs/runbook.md#leaseholdworkerswaiting
+
       - alert: LeaseholdShardPaused
         # The window bridges the attempt between two pauses.
         expr: max by (namespace, job, lease, shard) (max_over_time(leasehold_shards_paused[5m])) == 1

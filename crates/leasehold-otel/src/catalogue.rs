@@ -60,6 +60,8 @@ pub(crate) struct Catalogue {
     pub(crate) runtime_lag: Histogram<f64>,
     pub(crate) call_duration: Histogram<f64>,
     pub(crate) cold_standbys: UpDownCounter<i64>,
+    pub(crate) warm_standbys: UpDownCounter<i64>,
+    pub(crate) waiting_workers: UpDownCounter<i64>,
     pub(crate) calls_waiting: UpDownCounter<i64>,
     pub(crate) call_queue_duration: Histogram<f64>,
     pub(crate) calls_refused: Counter<u64>,
@@ -148,6 +150,16 @@ impl Catalogue {
                 "leasehold.standbys.cold",
                 "{standby}",
                 "Standbys that would start cold.",
+            ),
+            warm_standbys: up_down_counter(
+                "leasehold.standbys.warm",
+                "{standby}",
+                "Standbys that would start warm.",
+            ),
+            waiting_workers: up_down_counter(
+                "leasehold.workers.waiting",
+                "{worker}",
+                "Workers that hold their lease, and wait for their warm-up.",
             ),
             calls_waiting: up_down_counter(
                 "leasehold.calls.waiting",

@@ -22,7 +22,13 @@ use leasehold::{
     store::Clock,
 };
 use opentelemetry::{KeyValue, metrics};
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicI64, Ordering},
+    },
+    time::Duration,
+};
 
 /// The number of resources with their own label.
 const MAX_RESOURCE_LABELS: usize = 100;
@@ -38,6 +44,8 @@ pub(crate) struct Meter {
     positions: Arc<Positions>,
     lease_labels: Labels,
     resource_labels: Labels,
+    /// The number of elections and groups that have not warmed up since their start.
+    first_warm_ups: AtomicI64,
 }
 
 impl Meter {
@@ -49,11 +57,17 @@ impl Meter {
             positions,
             lease_labels: Labels::new("lease", max_lease_labels),
             resource_labels: Labels::new("resource", MAX_RESOURCE_LABELS),
+            first_warm_ups: AtomicI64::new(0),
         }
     }
 
     pub(crate) fn positions(&self) -> &Arc<Positions> {
         &self.positions
+    }
+
+    /// Returns whether each election and group that keeps warm has warmed up since its start.
+    pub(crate) fn has_warmed_up(&self) -> bool {
+        self.first_warm_ups.load(Ordering::Relaxed) == 0
     }
 
     pub(crate) fn reload_failed(&self) -> &ReloadFailed {
@@ -141,6 +155,15 @@ impl Meter {
             }
             Measurement::ColdStandbys { lease, change, .. } => {
                 catalogue.cold_standbys.add(*change, &[self.label(lease)]);
+            }
+            Measurement::WarmStandbys { lease, change, .. } => {
+                catalogue.warm_standbys.add(*change, &[self.label(lease)]);
+            }
+            Measurement::WaitingWorkers { lease, change, .. } => {
+                catalogue.waiting_workers.add(*change, &[self.label(lease)]);
+            }
+            Measurement::FirstWarmUps { change, .. } => {
+                self.first_warm_ups.fetch_add(*change, Ordering::Relaxed);
             }
             Measurement::RuntimeLag { runtime, late } => {
                 catalogue.runtime_lag.record(late.as_secs_f64(), &[KeyValue::new("runtime", *runtime)]);

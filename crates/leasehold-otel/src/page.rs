@@ -4,6 +4,7 @@
 use crate::{
     catalogue::ReloadFailed,
     error::SetupError,
+    meter::Meter,
     positions::{Positions, obstacle_kind},
 };
 use axum::{
@@ -18,7 +19,10 @@ use prometheus::{Encoder, Registry, TEXT_FORMAT, TextEncoder};
 use std::{
     fmt::Write,
     net::{SocketAddr, TcpListener},
-    sync::{Arc, atomic::Ordering},
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
 };
 use tokio::runtime::Handle;
 
@@ -31,6 +35,10 @@ pub(crate) struct Page {
     pub(crate) reload_failed: ReloadFailed,
     /// The application's readiness check, which `/readyz` calls.
     pub(crate) ready: Box<dyn Fn() -> bool + Send + Sync>,
+    /// Knows whether the first warm-ups have ended.
+    pub(crate) meter: Arc<Meter>,
+    /// Whether `/readyz` has ever answered 200.
+    pub(crate) was_ready: AtomicBool,
 }
 
 /// Serves the endpoint at `address` until the runtime ends. Returns the actual address.
@@ -129,6 +137,13 @@ impl Page {
         if !(self.ready)() {
             return (StatusCode::SERVICE_UNAVAILABLE, "not ready\n".to_owned());
         }
+        // Only a new process waits for its warm-ups. An election that all replicas start later would otherwise
+        // take them out of service together.
+        if !self.was_ready.load(Ordering::Relaxed) && !self.meter.has_warmed_up() {
+            return (StatusCode::SERVICE_UNAVAILABLE, "warming up\n".to_owned());
+        }
+        self.was_ready.store(true, Ordering::Relaxed);
+
         let mut text = "ready\n".to_owned();
         for position in self.positions.snapshot() {
             let [lease, _] = &position.labels;

@@ -161,6 +161,9 @@ impl Setup {
     ///
     /// The process is never ready once [`Telemetry::run`] begins to stop. Readiness does not depend on
     /// leadership, because a waiting replica can serve requests too.
+    ///
+    /// Until `/readyz` has first answered 200, it also waits for each election and group that keeps warm to
+    /// [warm up](leasehold::Election::warmed_up). So let `ready` return `false` until you have started those.
     pub fn ready(mut self, ready: impl Fn() -> bool + Send + Sync + 'static) -> Self {
         self.ready = Box::new(ready);
         self

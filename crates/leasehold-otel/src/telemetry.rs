@@ -268,6 +268,8 @@ impl Telemetry {
                 positions: meter.positions().clone(),
                 reload_failed: meter.reload_failed().clone(),
                 ready: self.ready_check(setup.ready),
+                meter: meter.clone(),
+                was_ready: AtomicBool::new(false),
             };
             self.address = Some(page::serve(page, address, runtime)?);
         }

@@ -331,7 +331,8 @@ impl Replica {
     /// gracefully.
     ///
     /// `server` is called once, with a future that resolves when shutdown begins. Bind the server's listener
-    /// first, because the readiness endpoint `/readyz` can answer 200 from this call on. If you have no
+    /// first, because the readiness endpoint `/readyz` can answer 200 from this call on, once the elections
+    /// and groups that keep warm have [warmed up](leasehold::Election::warmed_up). If you have no
     /// server, pass `|stopping| stopping`.
     ///
     /// # Examples

@@ -342,6 +342,28 @@ async fn standbys_count_as_cold_until_they_have_warmed_up_or_left() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn shards_without_a_copy_and_workers_that_wait_for_one_are_counted() {
+    let rig = Rig::with_page();
+    let join = async |id, seconds: u32| {
+        let group = rig.node(id).await.shards("feeds", 4).keep_warm(true);
+        let group = group.warm_up(move |_| tokio::time::sleep(seconds * SECOND));
+        group.lead(|_, term| async move { _ = term.quiescing().await }).await.unwrap()
+    };
+    let gauges_after = async |seconds: u32| {
+        let text = rig.metrics_after(seconds * SECOND).await;
+        ["leasehold_standbys_warm", "leasehold_workers_waiting"]
+            .map(|name| value(&text, name, &[("lease", "feeds")]))
+    };
+    let first = join("a", 1).await;
+    assert_eq!(gauges_after(40).await, [Some(0.0), None]);
+    let _second = join("b", 20).await;
+    let _ = first.stop(2 * SECOND).await;
+    assert_eq!(gauges_after(5).await, [Some(0.0), Some(4.0)]);
+    let _third = join("c", 20).await;
+    assert_eq!(gauges_after(90).await, [Some(4.0), Some(0.0)]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn each_wait_for_a_lock_is_recorded_once_with_its_outcome() {
     let rig = Rig::with_page();
     let (store, faults) = FaultyStore::new(Arc::new(MemoryStore::default()));

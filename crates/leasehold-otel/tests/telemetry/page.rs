@@ -32,6 +32,26 @@ async fn readiness_is_what_the_service_says_and_not_who_leads() {
     assert_eq!(scrape(page, "/").0, 404);
 }
 
+#[tokio::test(start_paused = true)]
+async fn only_a_new_process_is_unready_while_it_warms_up() {
+    let rig = Rig::with_page();
+    let page = rig.page();
+    let node = rig.node("a").await;
+    let leader = rig.node("leader").await;
+    let mut elections = Vec::new();
+    for (name, at_first) in [("first", (503, "warming up")), ("later", (200, "ready"))] {
+        elections.push(leader.election(name).campaign().await.unwrap());
+        tokio::time::sleep(SECOND).await;
+        let standby = node.election(name).warm_up(|| tokio::time::sleep(20 * SECOND)).keep_warm(true);
+        elections.push(standby.campaign().await.unwrap());
+        for wanted in [at_first, at_first, (200, "ready")] {
+            let (status, text) = scrape(page, "/readyz");
+            assert_eq!((status, text.lines().next().unwrap()), wanted, "{name}");
+            tokio::time::sleep(15 * SECOND).await;
+        }
+    }
+}
+
 /// For a load balancer that sends requests to the leader.
 #[tokio::test(start_paused = true)]
 async fn whoever_asks_for_the_leader_is_answered_by_the_leader_alone_also_beyond_the_limit_of_labels() {
