@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "a test that cannot be set up has failed")]
 
 mod collectors;
+mod deploy;
 mod ending;
 mod external;
 mod log;
