@@ -2,6 +2,8 @@
 
 #![allow(clippy::unwrap_used, reason = "a test panics by design, in its helpers too")]
 
+#[path = "examples/feed_readers.rs"]
+mod feed_readers;
 #[path = "examples/ledger.rs"]
 mod ledger;
 

@@ -2,10 +2,11 @@
 
 use super::{
     MINUTE, choose,
-    tenants::{Release, Tenants},
+    tenants::{Release, Tenants, WarmUp},
 };
 use crate::{SECOND, seeds};
 use leasehold_test_cluster::{Cluster, run};
+use std::collections::BTreeMap;
 use tokio::time::sleep;
 
 async fn disturb_until_at_rest(cluster: &Cluster, tenants: &Tenants) {
@@ -59,6 +60,48 @@ fn a_group_in_which_only_some_members_keep_warm_comes_to_rest() {
         disturb_until_at_rest(cluster, &tenants).await;
         cluster.crash(choose(cluster, &["r1", "r4", "r2"])).await;
         tenants.until_read(25 * SECOND).await;
+        Ok(())
+    });
+}
+
+/// Returns once all tenants are read. Panics if one waits for more than a few seconds beside a finished copy.
+async fn assert_no_needless_wait(tenants: &Tenants) {
+    let mut waits = BTreeMap::<usize, u32>::new();
+    for _ in 0..180 {
+        if tenants.unread().is_empty() {
+            return;
+        }
+        let waiting = tenants.unread_beside_copies().into_iter();
+        waits = waiting.map(|tenant| (tenant, waits.get(&tenant).map_or(0, |seconds| seconds + 1))).collect();
+        assert!(
+            waits.values().all(|seconds| *seconds <= 8),
+            "I35: these tenants wait beside copies: {waits:?}"
+        );
+        sleep(SECOND).await;
+    }
+    panic!("I19: these tenants have no worker: {:?}", tenants.unread());
+}
+
+#[test]
+#[ignore = "takes long"]
+fn no_shard_waits_beside_a_copy_in_a_deploy_with_faults_and_loads_that_hang() {
+    run(seeds(4), async |cluster| {
+        let release = Release { warm_up: WarmUp::Slow, ..release(cluster) };
+        let tenants = Tenants::start(cluster, 3, 8, release).await;
+        let hangs = Release { warm_up: WarmUp::Hangs, ..release };
+        let without_setting = Release { keeps_warm: false, ..release };
+        let other = choose(cluster, &[hangs, without_setting, release, hangs, hangs]);
+        tenants.add(cluster, 1, other).await;
+        for replica in ["r1", "r2"] {
+            cluster.disturb().await;
+            cluster.heal().await;
+            // The leases of replicas that have crashed or stalled must first expire.
+            sleep(12 * SECOND).await;
+            assert_no_needless_wait(&tenants).await;
+            tenants.roll_out(cluster, replica, release).await;
+            assert_no_needless_wait(&tenants).await;
+            tenants.until_ready(replica, 3 * MINUTE).await;
+        }
         Ok(())
     });
 }

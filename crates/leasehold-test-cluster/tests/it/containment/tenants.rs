@@ -7,7 +7,7 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     future::pending,
     ops::Range,
-    sync::{Arc, Mutex, MutexGuard},
+    sync::{Arc, Mutex, MutexGuard, Weak},
     time::Duration,
 };
 use tokio::{sync::watch, time::sleep};
@@ -16,6 +16,8 @@ use tokio::{sync::watch, time::sleep};
 pub(super) enum WarmUp {
     #[default]
     Works,
+    /// It takes longer than a stop can wait.
+    Slow,
     Fails,
     FailsFor(usize),
     Panics,
@@ -46,6 +48,10 @@ struct State {
     terms: usize,
     cold_starts: usize,
     warm_ups: usize,
+    /// The results of warm-ups, each of which is its tenant.
+    copies: Vec<Weak<usize>>,
+    /// The replicas whose latest process has not warmed up.
+    unready: BTreeSet<String>,
 }
 
 /// A crash drops it too.
@@ -95,16 +101,33 @@ impl Tenants {
             .crash_witness(release.has_witness)
             .warm_up(move |tenant| {
                 tenants.state().warm_ups += 1;
-                warm_up(release.warm_up, tenant.parse().unwrap())
+                tenants.clone().load(release.warm_up, tenant.parse().unwrap())
             });
-        Ok(group.lead(move |tenant, term| self.clone().work(tenant.parse().unwrap(), term)).await?)
+        let id = replica.node.replica().to_string();
+        self.state().unready.insert(id.clone());
+        let tenants = self.clone();
+        let group =
+            group.lead(move |tenant, term| tenants.clone().work(tenant.parse().unwrap(), term)).await?;
+        let warmed_up = group.warmed_up();
+        tokio::spawn(async move {
+            warmed_up.await;
+            self.state().unready.remove(&id);
+        });
+        Ok(group)
+    }
+
+    async fn load(self, how: WarmUp, tenant: usize) -> Result<Arc<usize>, BoxError> {
+        warm_up(how, tenant).await?;
+        let copy = Arc::new(tenant);
+        self.state().copies.push(Arc::downgrade(&copy));
+        Ok(copy)
     }
 
     async fn work(self, tenant: usize, term: Term) {
         if term.check().is_ok() {
             let mut state = self.state();
             state.terms += 1;
-            state.cold_starts += usize::from(term.take_warmed::<()>().is_none());
+            state.cold_starts += usize::from(term.take_warmed::<Arc<usize>>().is_none());
             if let Some(load) = state.loads.get(&tenant) {
                 term.set_load(*load);
             }
@@ -164,6 +187,17 @@ impl Tenants {
         self.all().into_iter().filter(|tenant| self.host_of(*tenant).is_none()).collect()
     }
 
+    /// The tenants without a worker of which some replica has a finished copy.
+    pub(super) fn unread_beside_copies(&self) -> Vec<usize> {
+        let copies: Vec<_> = self.state().copies.iter().filter_map(|copy| Some(*copy.upgrade()?)).collect();
+        self.unread().into_iter().filter(|tenant| copies.contains(tenant)).collect()
+    }
+
+    pub(super) async fn until_ready(&self, replica: &str, limit: Duration) {
+        let check = async || if self.state().unready.contains(replica) { Err(replica) } else { Ok(()) };
+        within(limit, "this replica stays unready", check).await;
+    }
+
     /// A tenant without a load counts as 1.
     pub(super) fn highest_load(&self) -> f64 {
         let state = self.state();
@@ -195,6 +229,7 @@ async fn warm_up(how: WarmUp, tenant: usize) -> Result<(), BoxError> {
         // Without the hook, which would fail the run.
         WarmUp::Panics => std::panic::resume_unwind(Box::new("no cache is configured")),
         WarmUp::Hangs => pending().await,
+        WarmUp::Slow => sleep(20 * SECOND).await,
         WarmUp::Works | WarmUp::FailsFor(_) => sleep(2 * SECOND).await,
     }
     Ok(())
