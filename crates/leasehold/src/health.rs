@@ -160,6 +160,11 @@ impl Health {
             .or_else(|| self.dependency_failure())
     }
 
+    /// Returns why this replica declines handoffs, if it does.
+    pub(crate) fn decline_reason(&self) -> Option<Arc<str>> {
+        self.unfit_reason().or_else(|| self.0.monitors.decline_reason())
+    }
+
     /// Returns why a dependency of the workers is unusable, if one is.
     pub(crate) fn dependency_failure(&self) -> Option<Arc<str>> {
         self.0.dependencies.borrow().iter().find_map(failure_of)

@@ -2,6 +2,9 @@
 //!
 //! The probes go on between terms. So a replica that has handed its work over declines it until the resource
 //! answers, and in an outage for everybody, no replica accepts the work of another.
+//!
+//! Replicas notice the beginning and the end of such an outage at different times. So a replica declines work
+//! some seconds before it becomes unfit, and for some seconds after it is fit again.
 
 use crate::{
     observe::{resources::cause_of, telemetry},
@@ -32,6 +35,10 @@ use tokio::{
 const TICK: Duration = Duration::from_secs(1);
 /// A shorter outage moves no work.
 const UNFIT_AFTER_TICKS: u32 = 7;
+/// After this long without an answer, a replica declines handoffs, but keeps its own work.
+const DECLINE_AFTER_TICKS: u32 = 3;
+/// How long a replica that is fit again still declines handoffs, so that the others can recover too.
+const RECOVERY_TICKS: u32 = 10;
 /// Probes overlap, so that a slow server can answer, and one on a dead connection does not hide a recovery.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(30);
 /// A resource without a handle is forgotten after an hour, because the work may no longer need it.
@@ -65,9 +72,20 @@ pub(crate) struct Monitor {
     resource: Mutex<Arc<dyn Probe>>,
     /// Whether a request has succeeded since the last tick.
     has_answered: AtomicBool,
+    /// Why this replica declines handoffs, even if it is fit.
+    decline_reason: Mutex<Option<&'static str>>,
 }
 
 impl Monitors {
+    /// Returns why this replica should not accept a handoff now, even if it is fit.
+    pub(crate) fn decline_reason(&self) -> Option<Arc<str>> {
+        lock(&self.0).iter().find_map(|(name, task)| {
+            let monitor = task.monitor.upgrade()?;
+            let reason = (*lock(&monitor.decline_reason))?;
+            Some(format!("its resource {name} {reason}").into())
+        })
+    }
+
     /// Returns the monitor of a resource. A new one passes its check to `register`.
     pub(crate) fn watch(
         &self,
@@ -85,8 +103,11 @@ impl Monitors {
         if tasks.len() >= MAX_MONITORS {
             return None;
         }
-        let monitor =
-            Arc::new(Monitor { resource: Mutex::new(resource), has_answered: AtomicBool::new(true) });
+        let monitor = Arc::new(Monitor {
+            resource: Mutex::new(resource),
+            has_answered: AtomicBool::new(true),
+            decline_reason: Mutex::default(),
+        });
         let (unfit, check) = watch::channel(None);
         register.call(check);
         let task = spawn_on(runtime, monitor.clone().run(Verdict::new(mark.clone(), unfit)));
@@ -109,6 +130,7 @@ impl Monitor {
         let mut probes = FuturesUnordered::new();
         let mut unused_ticks = 0;
         while unused_ticks < FORGET_AFTER_TICKS {
+            *lock(&self.decline_reason) = verdict.decline_reason();
             tokio::select! {
                 biased;
                 Some(result) = probes.next() => match result {
@@ -118,6 +140,7 @@ impl Monitor {
                 },
                 _ = ticks.tick() => {
                     unused_ticks = if Arc::strong_count(&self) > 1 { 0 } else { unused_ticks + 1 };
+                    verdict.recovery_ticks = verdict.recovery_ticks.saturating_sub(1);
                     if self.has_answered.swap(false, Relaxed) {
                         unused_ticks = 0;
                         verdict.on_answer();
@@ -140,19 +163,32 @@ struct Verdict {
     mark: Mark,
     unfit: watch::Sender<Option<Unfit>>,
     silent_ticks: u32,
+    /// What is left of [`RECOVERY_TICKS`].
+    recovery_ticks: u32,
     /// The error of the last probe, if one has failed since the last answer.
     cause: Option<String>,
 }
 
 impl Verdict {
     const fn new(mark: Mark, unfit: watch::Sender<Option<Unfit>>) -> Self {
-        Self { mark, unfit, silent_ticks: 0, cause: None }
+        Self { mark, unfit, silent_ticks: 0, recovery_ticks: 0, cause: None }
+    }
+
+    const fn decline_reason(&self) -> Option<&'static str> {
+        if self.silent_ticks >= DECLINE_AFTER_TICKS {
+            Some("has stopped answering")
+        } else if self.recovery_ticks > 0 {
+            Some("has only just recovered from an outage")
+        } else {
+            None
+        }
     }
 
     fn on_answer(&mut self) {
         self.silent_ticks = 0;
         self.cause = None;
         if self.unfit.send_if_modified(|unfit| unfit.take().is_some()) {
+            self.recovery_ticks = RECOVERY_TICKS;
             telemetry::resource_recovered(&self.mark);
         }
     }

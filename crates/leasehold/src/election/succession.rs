@@ -306,7 +306,7 @@ impl Succession {
         // of a proposal that the state machine ignores.
         self.trace = trace;
         self.is_acquiring = false;
-        if let Some(why) = self.health.unfit_reason() {
+        if let Some(why) = self.health.decline_reason() {
             return self.machine.step(self.ctx.now(), Event::Unfit { handoff, why });
         }
 

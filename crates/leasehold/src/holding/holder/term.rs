@@ -35,7 +35,7 @@ use crate::{
 };
 use leasehold_core::{
     Claim, LeaseRecord, LostCause, Moment, Predecessor, Release, ReleaseOptions, ReplicaId, Standing,
-    TraceContext,
+    TraceContext, WorkEnd,
     sync::{AbortOnDrop, spawn_on},
     term_end::{Action, Event, Phase, TermEnd},
 };
@@ -735,6 +735,11 @@ impl HeldTerm {
         {
             note = self.term.inherited().cloned();
         }
+
+        // A group counts failed and killed work against its replica. A token that was too low is nobody's fault.
+        let is_outranked = self.ctx.floors.get(&self.claim().name) > Some(self.claim().fence);
+        let is_excused = is_outranked && !work.is_finished() && self.term.work.leadership().is_some();
+        let work = if is_excused { WorkEnd::Unknown } else { work };
 
         let options = ReleaseOptions { successor, note, work, unused, trace };
         self.release = Some(ReleaseState { options: options.clone(), answer: None });

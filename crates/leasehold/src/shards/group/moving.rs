@@ -109,6 +109,10 @@ impl Group {
         if self.settings.weight == 0 {
             return Some(Purpose::Drain);
         }
+        // The plan gives an unfit replica a share only if no member is active, and then the others decline too.
+        if !self.settings.health.is_fit() {
+            return None;
+        }
         // Wait for the moves of an earlier plan. The current plan does not expect them, and would move too
         // many shards.
         let has_outdated_moves = self.moves.under_way().any(|(name, to)| self.destination(name) != to);

@@ -4,8 +4,9 @@ use super::{
     count,
     device::{Device, Fault},
 };
-use crate::actors::stage::{Log, MS, SECOND, Stage, leads};
-use leasehold::shards::Shards;
+use crate::actors::stage::{Lines, Log, MS, SECOND, Stage, leads};
+use leasehold::{handoff::To, shards::Shards};
+use std::time::Duration;
 use tokio::time::sleep;
 
 struct Member {
@@ -81,6 +82,96 @@ async fn no_shard_moves(faults: [Fault; 3], seconds: u32) {
 #[tokio::test(start_paused = true)]
 async fn an_outage_for_everybody_moves_no_shard() {
     no_shard_moves([Fault::Refuses, Fault::Silent, Fault::Refuses], 120).await;
+}
+
+/// The first device meets the outage, and its end, 5 s before the others.
+async fn staggered_outage(devices: &[&Device], fault: Fault, length: Duration) {
+    for fault in [fault, Fault::None] {
+        devices[0].set_fault(fault);
+        sleep(5 * SECOND).await;
+        for device in &devices[1..] {
+            device.set_fault(fault);
+        }
+        sleep(length).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_outage_that_members_notice_at_different_times_moves_no_shard() {
+    let members = group(&Stage::new()).await;
+    let terms_before = terms(&members);
+    let mut devices: Vec<_> = members.iter().map(|member| &member.device).collect();
+    for fault in [Fault::Silent, Fault::Refuses, Fault::Silent] {
+        staggered_outage(&devices, fault, 60_300 * MS).await;
+        assert_eq!(terms(&members), terms_before);
+        devices.rotate_left(1);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_leader_keeps_its_lease_although_another_replica_recovers_first() {
+    let stage = Stage::new();
+    let first = Device::default();
+    let second = first.new_client();
+    let mut elections = Vec::new();
+    for (id, device) in [("a", first.clone()), ("b", second.clone())] {
+        let node = stage.node(id).await;
+        elections.push(node.election("l").lead(move |term| count(term, device.clone())).await.unwrap());
+        leads(&elections[0]).await;
+    }
+    sleep(5 * SECOND).await;
+    elections[0].hand_off(To::Anyone, 5 * SECOND, "so that both know the device").await.unwrap();
+    sleep(5 * SECOND).await;
+    let fence = elections[1].leading().unwrap();
+    for seconds in 30..40 {
+        staggered_outage(&[&first, &second], Fault::Refuses, seconds * SECOND).await;
+        assert_eq!(elections[1].leading(), Some(fence));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn members_that_are_all_unfit_do_not_try_to_balance() {
+    let (lines, _capture) = Lines::capture();
+    let members = group(&Stage::new()).await;
+    for member in &members {
+        member.device.set_fault(Fault::Refuses);
+        sleep(60 * SECOND).await;
+    }
+    sleep(120 * SECOND).await;
+    assert_eq!(shares(&members), [0, 0, 6]);
+    assert_eq!(lines.with("a shard was not moved").len(), 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn slow_members_take_the_shards_of_one_that_is_cut_off() {
+    let members = group(&Stage::new()).await;
+    for (member, fault) in
+        members.iter().zip([Fault::Refuses, Fault::Slow(4 * SECOND), Fault::Slow(5 * SECOND)])
+    {
+        member.device.set_fault(fault);
+    }
+    sleep(90 * SECOND).await;
+    assert_eq!(shares(&members)[0], 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn refusals_by_the_marks_of_a_former_store_put_nobody_into_quarantine() {
+    let (lines, _capture) = Lines::capture();
+    let stage = Stage::new();
+    let device = Device::default();
+    for shard in 0..16 {
+        device.set_mark(&format!("g/shard/{shard}"), 41);
+    }
+    let mut groups = Vec::new();
+    for id in ["a", "b"] {
+        let (node, client) = (stage.node(id).await, device.clone());
+        groups.push(node.shards("g", 16).lead(move |_, term| count(term, client.clone())).await.unwrap());
+        sleep(370 * MS).await;
+    }
+    sleep(50 * SECOND).await;
+    assert_eq!(lines.with("takes no more").len(), 0);
+    assert!(groups.iter().all(|group| group.leading().len() == 8));
+    assert!((0..16).all(|shard| !device.records(&format!("g/shard/{shard}")).is_empty()));
 }
 
 #[tokio::test(start_paused = true)]
