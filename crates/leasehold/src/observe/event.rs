@@ -288,7 +288,7 @@ impl Event {
                 warn!(
                     target: TARGET, %lease, %replica, fence, ?waited,
                     "the worker does not end, because it blocks its thread or keeps a guard; \
-                     its lease is not released"
+                     unless its lease is lost already, other replicas must wait for it"
                 );
             }
             Happening::Released { successor } => {
