@@ -92,6 +92,7 @@ mod pool;
 pub(crate) mod refused;
 pub(crate) mod statements;
 pub(crate) mod trigger;
+pub(crate) mod turns;
 
 pub use column::FenceColumn;
 pub use database::Database;

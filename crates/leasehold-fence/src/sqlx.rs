@@ -36,6 +36,7 @@ mod opened;
 mod resource;
 mod step;
 mod transaction;
+mod turns;
 
 pub use crate::postgres::Isolation;
 pub use error::{TransactionError, refused, sql_state};

@@ -89,12 +89,15 @@ impl<C: Send + 'static> Resource for Database<C> {
 
     async fn open(&self, access: Access) -> Result<Opened<C>, FencedError> {
         let statements = Statements::new(&self.schema, access);
-        self.pool.run(&statements.open()?).await?;
+        let sql = statements.open()?;
+        self.pool.get().await?.run(&sql).await?;
         Ok(Opened::new(self.pool.clone(), statements))
     }
 
     async fn settle(&self, access: &Access, request: u64) -> Result<(), FencedError> {
-        self.pool.run(&Statements::new(&self.schema, access.clone()).settle(request)).await
+        let sql = Statements::new(&self.schema, access.clone()).settle(request);
+        // The requests behind a doubt have yet to wait for their turn, and should not wait twice.
+        self.pool.get_out_of_turn().await?.run(&sql).await
     }
 
     async fn probe(&self) -> Result<(), FencedError> {

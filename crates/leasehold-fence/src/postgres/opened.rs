@@ -62,7 +62,7 @@ impl<C: Send + 'static> Opened<C> {
         // Settling needs a connection, so none may be held during this wait.
         let request = self.statements.access().request().await?;
         let sql = self.statements.begin(request.number(), isolation)?;
-        let borrowed = self.pool.get().await?.step(&sql, ANSWER_TIMEOUT).await?;
+        let borrowed = self.pool.get().await?.quick_step(&sql, ANSWER_TIMEOUT).await?;
         Ok(Transaction { borrowed, request })
     }
 }

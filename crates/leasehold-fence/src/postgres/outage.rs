@@ -88,10 +88,23 @@ pub(crate) fn advice(code: Option<&SqlState>) -> Option<&'static str> {
     }
 }
 
+/// Returns the error for a step that has failed, but may succeed later. Where the server's `message` points
+/// away from the cause, the cause comes first.
+pub(crate) fn temporary_failure(code: Option<&SqlState>, message: &str) -> FencedError {
+    let cause = if code == Some(&SqlState::LOCK_NOT_AVAILABLE) {
+        "an earlier transaction has not ended; check any synchronous standby, and `pg_stat_activity`: "
+    } else if code == Some(&SqlState::READ_ONLY_SQL_TRANSACTION) {
+        "the server is a standby, or the session is read-only: "
+    } else {
+        ""
+    };
+    FencedError::unknown(format!("{cause}{message}"))
+}
+
 /// Converts the error of a step that may be repeated. An outage becomes `Unknown`.
 pub(super) fn step_failed(error: tokio_postgres::Error) -> FencedError {
     if is_outage(&error) {
-        return FencedError::unknown(describe_error(&error));
+        return temporary_failure(error.code(), &describe_error(&error));
     }
     match advice(error.code()) {
         Some(advice) => refused_with(error, advice.to_owned()),

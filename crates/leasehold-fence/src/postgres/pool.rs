@@ -3,6 +3,7 @@
 use super::{
     outage::{self, ANSWER_TIMEOUT, LOGIN_ADVICE, MAX_STATEMENT_WAIT, PROBE_TIMEOUT},
     statements::CHECK_PRIMARY,
+    turns::{Turns, Unserved},
 };
 use leasehold_core::{BoxFuture, FencedError, error::chain, sync::lock};
 use leasehold_postgres_locks::said as describe_error;
@@ -24,6 +25,8 @@ use tokio_postgres::Client;
 
 /// How long a probe waits before it takes the pool to be busy.
 const BUSY_AFTER: Duration = Duration::from_secs(1);
+/// How many callers wait in the pool's own queue. Its size is unknown, and it may check each connection first.
+const TURNS: usize = 16;
 
 type Get<C> = dyn Fn() -> BoxFuture<'static, Result<C, Box<dyn Error + Send + Sync>>> + Send + Sync;
 
@@ -32,12 +35,13 @@ pub(super) struct Pool<C> {
     client: fn(&mut C) -> &mut Client,
     pub(super) discard: Option<Arc<dyn Fn(C) + Send + Sync>>,
     usage: Arc<Usage>,
+    turns: Arc<Turns>,
 }
 
 /// What tells a busy pool from one that cannot connect.
 #[derive(Default)]
 struct Usage {
-    /// The time of the last contact with the server, unless that has failed.
+    /// The time of the last contact with the server, unless that has failed or is still unanswered.
     reached_at: Mutex<Option<Instant>>,
     borrowed: AtomicUsize,
 }
@@ -49,50 +53,50 @@ impl<C> Clone for Pool<C> {
             client: self.client,
             discard: self.discard.clone(),
             usage: self.usage.clone(),
+            turns: self.turns.clone(),
         }
     }
 }
 
 impl<C: Send + 'static> Pool<C> {
     pub(super) fn new(get: Arc<Get<C>>, client: fn(&mut C) -> &mut Client) -> Self {
-        Self { get, client, discard: None, usage: Arc::default() }
+        Self { get, client, discard: None, usage: Arc::default(), turns: Arc::new(Turns::new(TURNS)) }
     }
 
+    /// Takes a connection after the callers that came earlier.
     pub(super) async fn get(&self) -> Result<Borrowed<C>, FencedError> {
-        let result = timeout(ANSWER_TIMEOUT, (self.get)()).await.map_err(|_| outage::no_connection())?;
+        self.turns.take(|| self.get_out_of_turn()).await
+    }
+
+    pub(super) async fn get_out_of_turn(&self) -> Result<Borrowed<C>, Unserved> {
+        let result = timeout(ANSWER_TIMEOUT, (self.get)()).await;
+        let result = result.map_err(|_| Unserved::Late(outage::no_connection()))?;
         let connection = result.map_err(|error| self.on_pool_error(error))?;
         self.usage.borrowed.fetch_add(1, Ordering::Relaxed);
         Ok(Borrowed { pool: self.clone(), connection: Some(connection) })
     }
 
-    fn on_pool_error(&self, error: Box<dyn Error + Send + Sync>) -> FencedError {
+    fn on_pool_error(&self, error: Box<dyn Error + Send + Sync>) -> Unserved {
         let cause = chain(&*error).find_map(|cause| cause.downcast_ref::<tokio_postgres::Error>());
-        let Some(cause) = cause else { return FencedError::unknown(error) };
+        let Some(cause) = cause else { return Unserved::Late(FencedError::unknown(error)) };
         self.set_reached(false);
-        if outage::is_outage(cause) {
+        Unserved::Failed(if outage::is_outage(cause) {
             FencedError::unknown(describe_error(cause))
         } else {
             FencedError::failed(describe_error(cause) + LOGIN_ADVICE)
-        }
-    }
-
-    /// Runs a whole transaction that may be repeated.
-    pub(super) async fn run(&self, sql: &str) -> Result<(), FencedError> {
-        self.get().await?.step(sql, ANSWER_TIMEOUT).await.map(Borrowed::give_back)
+        })
     }
 
     /// A pool without a free connection says nothing about the server, so the last contact then counts.
     pub(super) async fn probe(&self) -> Result<(), FencedError> {
-        let mut get = pin!(self.get());
+        let mut get = pin!(self.get_out_of_turn());
         let connection = match timeout(BUSY_AFTER, &mut get).await {
             Ok(Ok(connection)) => connection,
             _ if self.may_be_busy() => return Ok(()),
-            Ok(Err(error)) => return Err(error),
+            Ok(Err(error)) => return Err(error.into()),
             Err(_) => get.await?,
         };
-        // This comes first, because the caller may drop a probe that gets no answer.
-        self.set_reached(false);
-        connection.step(CHECK_PRIMARY, PROBE_TIMEOUT).await.map(Borrowed::give_back)
+        connection.quick_step(CHECK_PRIMARY, PROBE_TIMEOUT).await.map(Borrowed::give_back)
     }
 
     fn set_reached(&self, is_reached: bool) {
@@ -109,7 +113,10 @@ impl<C: Send + 'static> Pool<C> {
     async fn drain(self, mut connection: C) {
         // The probes learn of a silent connection long before it is given up.
         for limit in [PROBE_TIMEOUT, MAX_STATEMENT_WAIT - PROBE_TIMEOUT] {
-            if timeout(limit, (self.client)(&mut connection).batch_execute("")).await.is_ok() {
+            if let Ok(result) = timeout(limit, (self.client)(&mut connection).batch_execute("")).await {
+                if result.is_ok() {
+                    self.set_reached(true);
+                }
                 return;
             }
             self.set_reached(false);
@@ -138,15 +145,30 @@ impl<C: Send + 'static> Borrowed<C> {
         (self.pool.client)(self.connection.as_mut().expect("the connection is there until it is given back"))
     }
 
+    /// Runs a whole transaction that may be repeated.
+    pub(super) async fn run(self, sql: &str) -> Result<(), FencedError> {
+        self.step(sql, ANSWER_TIMEOUT).await.map(Self::give_back)
+    }
+
+    /// Like [`Self::step`], for statements that a server answers at once. Until it has, a pool without a free
+    /// connection is no excuse for the probes.
+    pub(super) async fn quick_step(self, sql: &str, limit: Duration) -> Result<Self, FencedError> {
+        self.pool.set_reached(false);
+        self.step(sql, limit).await
+    }
+
     /// Sends statements that may be repeated. The next attempt should not get the same connection if it is
     /// silent, or leads to a standby.
-    pub(super) async fn step(mut self, sql: &str, limit: Duration) -> Result<Self, FencedError> {
+    async fn step(mut self, sql: &str, limit: Duration) -> Result<Self, FencedError> {
         let error = match timeout(limit, self.client().batch_execute(sql)).await {
             Ok(Ok(())) => {
                 self.pool.set_reached(true);
                 return Ok(self);
             }
-            Ok(Err(error)) if outage::is_conflict(error.code()) => return Err(outage::step_failed(error)),
+            Ok(Err(error)) if outage::is_conflict(error.code()) => {
+                self.pool.set_reached(true);
+                return Err(outage::step_failed(error));
+            }
             Ok(Err(error)) => outage::step_failed(error),
             Err(_) => outage::no_answer(limit),
         };
@@ -187,13 +209,43 @@ fn queue_rollback(client: &Client) {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use tokio::{sync::Semaphore, task::JoinSet, time::sleep};
+
+    #[tokio::test(start_paused = true)]
+    async fn all_callers_get_their_share_of_an_overloaded_pool() {
+        let places = Arc::new(Semaphore::new(2));
+        let pool = Pool::new(
+            Arc::new(move || {
+                let place = places.clone().acquire_owned();
+                Box::pin(async { place.await.map_err(Into::into) })
+            }),
+            |_| unreachable!("no statement is sent"),
+        );
+        let end = Instant::now() + Duration::from_secs(330);
+        let mut callers = JoinSet::new();
+        for _ in 0..64 {
+            let pool = pool.clone();
+            callers.spawn(async move {
+                let mut served = 0;
+                while Instant::now() < end {
+                    let Ok(connection) = pool.get().await else { continue };
+                    sleep(Duration::from_secs(1)).await;
+                    connection.give_back();
+                    served += 1;
+                }
+                served
+            });
+        }
+        let served = callers.join_all().await;
+        assert!(served.iter().all(|count| (11..=12).contains(count)), "{served:?}");
+    }
 
     #[tokio::test(start_paused = true)]
     async fn connects_that_hang_are_not_taken_for_a_busy_pool_for_ever() {
         let pool = Pool::<Client>::new(Arc::new(|| Box::pin(std::future::pending())), |client| client);
         pool.set_reached(true);
         pool.probe().await.unwrap();
-        tokio::time::sleep(MAX_STATEMENT_WAIT).await;
+        sleep(MAX_STATEMENT_WAIT).await;
         assert!(pool.probe().await.unwrap_err().is_unknown());
     }
 }

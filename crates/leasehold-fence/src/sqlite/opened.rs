@@ -35,6 +35,8 @@ const MAX_CONNECTION_WAIT: Duration = Duration::from_secs(30);
 #[derive(Debug, Clone)]
 pub struct Database {
     connection: Arc<Mutex<Connection>>,
+    /// Only the holder of this waits for the connection, so that the time limit costs no other its place.
+    turn: Arc<Mutex<()>>,
 }
 
 /// A database that one term has opened, and that former terms can no longer change. Clones are cheap.
@@ -71,17 +73,19 @@ impl Database {
     /// and fails after about 5 s.
     #[must_use]
     pub fn new(connection: Connection) -> Self {
-        Self { connection: Arc::new(Mutex::new(connection)) }
+        Self { connection: Arc::new(Mutex::new(connection)), turn: Arc::default() }
     }
 
     /// Makes one attempt to begin a transaction in which the token is accepted.
     async fn lock(&self, access: &Access, begin: &'static str) -> Result<WriteLock, FencedError> {
+        let turn = self.turn.lock().await;
         let Ok(connection) = timeout(MAX_CONNECTION_WAIT, self.connection.clone().lock_owned()).await else {
             return Err(FencedError::unknown(
                 "other transactions of this process keep the SQLite connection: commit or drop each one \
                  before you begin the next",
             ));
         };
+        drop(turn);
         let access = access.clone();
         spawn_blocking(move || WriteLock::acquire(connection, &access, begin))
             .await

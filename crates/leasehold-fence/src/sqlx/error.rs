@@ -138,7 +138,7 @@ pub(super) fn step_failed(cause: sqlx::Error) -> FencedError {
         _ => server_error(&cause).is_some_and(|db| outage::is_temporary(db.code(), db.message())),
     };
     if is_temporary {
-        return FencedError::unknown(describe_error(&cause));
+        return outage::temporary_failure(code(&cause).as_ref(), &describe_error(&cause));
     }
     match outage::advice(code(&cause).as_ref()) {
         Some(advice) => FencedError::failed(ErrorWithAdvice { cause, advice }),

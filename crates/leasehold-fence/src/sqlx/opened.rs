@@ -5,11 +5,12 @@ use super::{
     error::{code, step_failed},
     step,
     transaction::{map_commit_error, undo_work},
+    turns::in_time,
 };
 use crate::postgres::{
-    outage::{self, ANSWER_TIMEOUT},
     refused::Report,
     statements::{CHECK_PRIMARY, Isolation, Statements},
+    turns::Turns,
 };
 use leasehold_core::{FencedError, resource::Request};
 use leasehold_postgres_locks::{CommitError, work::RELEASE};
@@ -19,7 +20,6 @@ use std::{
     ops::{Deref, DerefMut},
     sync::Arc,
 };
-use tokio::time::timeout;
 use tokio_postgres::error::SqlState;
 
 /// The class of SQLSTATE for a session that cannot begin our transaction, as on a standby.
@@ -42,13 +42,14 @@ const INVALID_STATE_CLASS: &str = "25";
 /// ```
 #[derive(Clone)]
 pub struct Opened {
+    turns: Arc<Turns>,
     pool: PgPool,
     statements: Arc<Statements>,
 }
 
 impl Opened {
-    pub(super) fn new(pool: PgPool, statements: Statements) -> Self {
-        Self { pool, statements: Arc::new(statements) }
+    pub(super) fn new(pool: PgPool, turns: Arc<Turns>, statements: Statements) -> Self {
+        Self { turns, pool, statements: Arc::new(statements) }
     }
 
     /// Begins a fenced `READ COMMITTED` transaction. It waits for commits in doubt and for the end of an outage,
@@ -70,10 +71,13 @@ impl Opened {
 
     async fn try_begin(&self, isolation: Isolation) -> Result<Transaction, FencedError> {
         let request = self.statements.access().request().await?;
-        let sql = AssertSqlSafe(self.statements.begin(request.number(), isolation)?);
-        let pool = self.pool.clone();
-        let mut begin = CloseOnDrop::new(async move { pool.begin_with(sql).await });
-        match timeout(ANSWER_TIMEOUT, begin.wait()).await.map_err(|_| outage::no_connection())? {
+        let sql = self.statements.begin(request.number(), isolation)?;
+        let begin = || {
+            let (pool, sql) = (self.pool.clone(), AssertSqlSafe(sql.clone()));
+            let mut begin = CloseOnDrop::new(async move { pool.begin_with(sql).await });
+            in_time(async move { begin.wait().await })
+        };
+        match self.turns.take(begin).await? {
             Ok(tx) => Ok(Transaction { guard: TransactionGuard::new(tx), request }),
             Err(error) => {
                 if code(&error).is_some_and(|state| state.code().starts_with(INVALID_STATE_CLASS)) {

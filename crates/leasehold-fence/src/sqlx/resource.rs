@@ -6,9 +6,10 @@ use super::{
     opened::Opened,
     step,
     transaction::ConnectionGuard,
+    turns::{self, in_time},
 };
 use crate::postgres::{
-    outage::PROBE_TIMEOUT,
+    outage::{ANSWER_TIMEOUT, PROBE_TIMEOUT},
     statements::{CHECK_PRIMARY, Statements},
 };
 use leasehold_core::{
@@ -23,8 +24,11 @@ impl Resource for Database {
 
     async fn open(&self, access: Access) -> Result<Opened, FencedError> {
         let statements = Statements::new(&self.schema, access);
-        step::run(&self.pool, statements.open()?).await?;
-        Ok(Opened::new(self.pool.clone(), statements))
+        let sql = statements.open()?;
+        let turns = turns::of(&self.pool);
+        let guard = turns.take(|| in_time(ConnectionGuard::acquire(&self.pool))).await?;
+        step::run_on(guard.map_err(step_failed)?, sql, ANSWER_TIMEOUT).await?;
+        Ok(Opened::new(self.pool.clone(), turns, statements))
     }
 
     async fn settle(&self, access: &Access, request: u64) -> Result<(), FencedError> {

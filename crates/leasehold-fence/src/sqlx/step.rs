@@ -3,6 +3,7 @@
 use super::{
     error::{code, step_failed},
     transaction::ConnectionGuard,
+    turns::in_time,
 };
 use crate::postgres::outage::{self, ANSWER_TIMEOUT};
 use leasehold_core::FencedError;
@@ -10,10 +11,10 @@ use sqlx::{AssertSqlSafe, Executor, PgPool};
 use std::time::Duration;
 use tokio::time::timeout;
 
-/// Runs a whole transaction on a connection of the pool.
+/// Runs a whole transaction on a connection of the pool, without waiting for a turn.
 pub(super) async fn run(pool: &PgPool, sql: String) -> Result<(), FencedError> {
-    let acquired = timeout(ANSWER_TIMEOUT, ConnectionGuard::acquire(pool)).await;
-    run_on(acquired.map_err(|_| outage::no_connection())?.map_err(step_failed)?, sql, ANSWER_TIMEOUT).await
+    let guard = in_time(ConnectionGuard::acquire(pool)).await?.map_err(step_failed)?;
+    run_on(guard, sql, ANSWER_TIMEOUT).await
 }
 
 /// Runs a whole transaction, and closes a connection that may be silent, or lead to a standby.

@@ -11,7 +11,9 @@ use leasehold_fence::{
 };
 use leasehold_testkit::{Stepper, steps::within};
 use rusqlite::Connection;
+use std::time::Duration;
 use tempfile::TempDir;
+use tokio::time::sleep;
 
 struct Ledger(TempDir);
 
@@ -167,4 +169,20 @@ async fn a_database_that_cannot_be_written_fails_at_once() {
     let holder = Holder::with_token(1).await;
     let error = within(holder.term().open("ledger", Database::new(connection))).await.unwrap_err();
     assert!(error.to_string().contains("readonly"), "{error}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn transactions_keep_their_order_through_a_long_wait() {
+    let ledger = Ledger::new();
+    let holder = Holder::with_token(1).await;
+    let opened = ledger.open(&holder).await.unwrap();
+    let write = async |number: u32| {
+        sleep(Duration::from_millis(number.into())).await;
+        let tx = opened.begin().await?;
+        tx.execute("INSERT INTO record VALUES (?1)", [number]).unwrap();
+        sleep(Duration::from_secs(2)).await;
+        tx.commit().await
+    };
+    try_join_all((0..28).map(write)).await.unwrap();
+    assert_eq!(ledger.records(), (0..28).collect::<Vec<_>>());
 }

@@ -6,7 +6,7 @@ use super::{
 };
 use crate::postgres::support::{Adapter, server, within};
 use leasehold::Node;
-use leasehold_testkit::postgres::Postgres;
+use leasehold_testkit::{postgres::Postgres, steps::eventually};
 use std::net::SocketAddr;
 use tokio::{
     io::copy_bidirectional,
@@ -63,6 +63,10 @@ async fn a_commit_that_only_the_primary_has_is_never_read(adapter: Adapter) {
     standby.restart().await.unwrap();
     target.send_replace(standby.addr());
     assert!(db.probe().await.unwrap_err().is_unknown(), "a standby is of no use");
+    eventually("a probe that names the standby", async || {
+        db.probe().await.unwrap_err().to_string().contains("the server is a standby")
+    })
+    .await;
     standby.promote();
     assert_eq!(within(ledger.begin()).await.unwrap().sql(RECORDS).await.unwrap(), "1");
     ledger.append(0).await.unwrap();

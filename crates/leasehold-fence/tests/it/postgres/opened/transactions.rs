@@ -11,6 +11,8 @@ use leasehold_testkit::{
     postgres::{PgBouncer, PoolMode, Postgres},
     run_cases,
 };
+use std::time::Duration;
+use tokio::time::timeout;
 
 on_each_client!(every_case_holds);
 
@@ -26,6 +28,7 @@ async fn every_case_holds(adapter: Adapter) {
         a_table_that_is_guarded_for_one_lease_gets_the_token(stage().await),
         a_fence_costs_at_most_one_round_trip(stage().await),
         a_busy_pool_is_no_outage(stage().await),
+        a_begin_without_an_answer_is_no_busy_pool(stage().await),
         a_mistake_in_the_setup_fails_with_its_remedy(stage().await),
     );
 }
@@ -127,6 +130,18 @@ async fn a_busy_pool_is_no_outage(stage: Stage<'_>) {
     within(db.probe()).await.unwrap();
 }
 
+async fn a_begin_without_an_answer_is_no_busy_pool(stage: Stage<'_>) {
+    let db = stage.pool(1);
+    let (_guard, ledger) = stage.open(&db).await;
+    stage.proxy.forget();
+    stage.proxy.refuse();
+    tokio::select! {
+        biased;
+        result = ledger.begin() => panic!("{result:?}"),
+        result = timeout(Duration::from_secs(3), db.probe()) => assert!(!matches!(result, Ok(Ok(())))),
+    }
+}
+
 async fn a_mistake_in_the_setup_fails_with_its_remedy(stage: Stage<'_>) {
     let assert_fails = async |url: &str, remedy: &str| {
         let guard = acquire(&stage.node).await;
@@ -164,4 +179,31 @@ async fn no_statement_runs_unfenced_after_a_nested_begin_has_failed() {
     let super::clients::Tx::Sqlx(outer) = &mut tx else { unreachable!() };
     sqlx::Connection::begin(&mut ***outer).await.unwrap_err();
     tx.sql("SELECT 1").await.unwrap();
+}
+
+#[cfg(feature = "sqlx")]
+#[tokio::test]
+#[ignore = "needs PostgreSQL"]
+async fn callers_keep_their_order_beyond_the_acquire_timeout_of_sqlx() {
+    let server = Postgres::new().start().await.unwrap();
+    let stage = Stage::new(&server, server.addr(), Adapter::Sqlx).await;
+    let pool =
+        sqlx::postgres::PgPoolOptions::new().max_connections(1).acquire_timeout(Duration::from_secs(1));
+    let db = Db::Sqlx(pool.connect_lazy(&url(server.addr())).unwrap());
+    let guard = acquire(&stage.node).await;
+    let mut ledgers = Vec::new();
+    for _ in 0..8 {
+        ledgers.push(db.open(guard.term()).await.unwrap());
+    }
+    let mut callers = tokio::task::JoinSet::new();
+    for (number, ledger) in ledgers.into_iter().enumerate() {
+        callers.spawn(async move {
+            let mut tx = ledger.begin().await.unwrap();
+            tx.sql("SELECT pg_sleep(0.6)").await.unwrap();
+            tx.sql(&format!("INSERT INTO record SELECT {number}, count(*) FROM record")).await.unwrap();
+            tx.commit().await.unwrap();
+        });
+    }
+    callers.join_all().await;
+    assert_eq!(server.sql("SELECT string_agg(shard::text, '' ORDER BY n) FROM record"), "01234567");
 }
