@@ -24,7 +24,7 @@ use leasehold_core::{
     campaign::{Action, Defeat, Event, Obstacle},
 };
 use std::time::Duration;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, sleep_until};
 
 /// The shortest head start that an unfit or cold replica gives the others.
 const MIN_HEAD_START: Duration = Duration::from_secs(2);
@@ -266,7 +266,14 @@ impl Candidate {
 
         if self.is_on_probation() {
             // The other members may not campaign before they have seen that the holder is gone.
-            ctx.set_alarm(&mut alarm, ctx.now().after(length.max(options.timing.ttl())));
+            let until = Instant::now() + length.max(options.timing.ttl());
+            let health = self.fitness.health.clone();
+            alarm.ring_after(&ctx.internal_runtime, async move {
+                // They may be on probation too, which this member can learn only later.
+                while Instant::now() < until && health.is_on_probation() && health.has_successor() {
+                    sleep_until(until.min(Instant::now() + length / 4)).await;
+                }
+            });
             return alarm;
         }
         let keeps_warm = self.fitness.is_warm.is_some();

@@ -239,7 +239,9 @@ impl Warmer {
         }
 
         // The repetitions of a failed warm-up do not count, or one corrupt snapshot would stop a deploy.
-        let is_loading = matches!(self.state, State::Queued { .. } | State::Running(_)) && !self.has_failed;
+        // The warm-up for which a worker waits may not have begun yet.
+        let is_under_way = matches!(self.state, State::Queued { .. } | State::Running(_));
+        let is_loading = (is_under_way || self.waiting_term.is_some()) && !self.has_failed;
         let may_load_soon = self.mode == StandbyMode::Warm && !self.has_role;
         self.unready_guard = if is_loading || may_load_soon { pool.keep_unready() } else { None };
 
