@@ -1,9 +1,15 @@
 //! The guide's jobs, as they are printed, on PostgreSQL and beside a writer.
 
-use super::interrupted::{Stage, deadpool, pool, under_each_fault};
-use leasehold::schedule::Slot;
-use leasehold_testkit::postgres::{Postgres, PostgresServer};
+use super::interrupted::{Stage, client, deadpool, next_node, pool, under_each_fault};
+use leasehold::schedule::{Slot, SlotOutcome};
+use leasehold_fence::postgres::{Identifier, grants_sql};
+use leasehold_testkit::{
+    Proxy,
+    postgres::{Postgres, PostgresServer, framing},
+    steps::{PATIENCE, within},
+};
 use sqlx::PgPool;
+use std::{net::SocketAddr, sync::Arc};
 
 recipe!("billing");
 recipe!("import");
@@ -58,10 +64,110 @@ async fn rows_that_arrive_during_the_billing_are_billed_in_the_next_night() {
 async fn the_billing_goes_on_after_its_connections_were_cut() {
     let (server, pool) = start("due", "invoice").await;
     let node = Node::connect("memory:").await.unwrap();
-    let schedule = bill_nightly(&node, pool).await.unwrap();
+    let schedule = bill_nightly(&node, pool, PATIENCE).await.unwrap();
     assert!(server.terminate_clients() > 0);
     let _ = schedule.run_now().await.unwrap();
     server.until("SELECT count(*) FROM invoice", "1").await;
+}
+
+const WAITING: &str = "SELECT count(*) FROM pg_stat_activity WHERE wait_event_type = 'Lock'";
+const IDLE: &str =
+    "SELECT count(*) FROM pg_stat_activity WHERE state = 'idle in transaction' AND backend_xid IS NOT NULL";
+
+/// Runs the slot of the timetable in that night.
+async fn backfill(schedule: &Schedule, number: i64) -> SlotOutcome {
+    let slot = night(number).slot.plus(2 * 3600);
+    schedule.backfill(slot..=slot).await.unwrap().remove(0).1
+}
+
+/// One replica's connection goes silent in the transaction of night 1. Then another replica bills `next_night`.
+async fn assert_a_silent_billing_is_replaced(next_night: i64) {
+    let (server, _) = start("due", "invoice").await;
+    // A superuser could end any session, so the replicas have an ordinary role.
+    let grants = grants_sql(&Identifier::new("leasehold").unwrap(), "app");
+    server.sql(&format!("CREATE ROLE app LOGIN; GRANT ALL ON due, invoice TO app; {grants}"));
+    let connect =
+        async |addr: SocketAddr| PgPool::connect(&format!("postgres://app@{addr}/postgres")).await.unwrap();
+    let proxy = Proxy::framed(server.addr(), framing()).await.unwrap();
+    let one = Node::connect("memory:").await.unwrap();
+    let two = Node::builder(one.store().clone()).replica("two").start().await.unwrap();
+    let silent = bill_nightly(&one, connect(proxy.addr()).await, Duration::from_secs(8)).await.unwrap();
+    let healthy = bill_nightly(&two, connect(server.addr()).await, PATIENCE / 3).await.unwrap();
+
+    let mut halt = server.session();
+    halt.sql("SELECT pg_advisory_lock(1)").await;
+    let silence = async {
+        server.until(WAITING, "1").await;
+        proxy.forget();
+        halt.sql("SELECT pg_advisory_unlock(1)").await;
+    };
+    let (outcome, ()) = tokio::join!(within(backfill(&silent, 1)), silence);
+    assert!(matches!(outcome, SlotOutcome::Failed(_)), "{outcome:?}");
+    server.until(IDLE, "1").await;
+
+    assert_eq!(backfill(&healthy, next_night).await, SlotOutcome::Done);
+    assert_eq!(ids(&server, "invoice"), "{1}");
+}
+
+#[tokio::test]
+async fn a_billing_that_went_silent_does_not_keep_another_replica_from_its_slot() {
+    assert_a_silent_billing_is_replaced(1).await;
+}
+
+#[tokio::test]
+async fn a_billing_that_went_silent_does_not_keep_the_next_night_from_its_rows() {
+    assert_a_silent_billing_is_replaced(2).await;
+}
+
+#[tokio::test]
+async fn a_billing_does_not_end_the_session_of_one_with_a_higher_token() {
+    let (server, pool) = start("due", "invoice").await;
+    // Each has a store of its own, so the former holder never notices its successor.
+    let former_node = next_node("billing").await;
+    let later_node = next_node("billing").await;
+    let former = bill_nightly(&former_node, pool.clone(), PATIENCE).await.unwrap();
+    let later = bill_nightly(&later_node, pool, PATIENCE).await.unwrap();
+
+    let mut halt = server.session();
+    halt.sql("SELECT pg_advisory_lock(1)").await;
+    let wake = async {
+        server.until(WAITING, "1").await;
+        backfill(&former, 1).await
+    };
+    let go_on = async {
+        server.until(WAITING, "2").await;
+        halt.sql("SELECT pg_advisory_unlock(1)").await;
+    };
+    let (outcome, _, ()) = tokio::join!(backfill(&later, 1), wake, go_on);
+    assert_eq!(outcome, SlotOutcome::Done);
+    assert_eq!(ids(&server, "invoice"), "{1}");
+}
+
+#[tokio::test]
+async fn a_retry_on_tokio_postgres_ends_the_attempt_that_went_silent() {
+    /// The first attempt of each slot goes silent, so only a retry can bill.
+    async fn job(stage: Arc<Stage>, id: SlotId, is_first: bool) -> Result<Committed, BoxError> {
+        let mut client = client(&if is_first { stage.proxied() } else { stage.direct() }).await;
+        let committed = leasehold_fence::postgres::exactly_once(&mut client, &id, async move |tx| {
+            if is_first {
+                stage.proxy.forget();
+            }
+            tx.batch_execute("INSERT INTO invoice VALUES (1)").await
+        });
+        Ok(committed.await?)
+    }
+
+    let stage = Arc::new(Stage::start(BILLING_TABLES).await);
+    let node = Node::connect("memory:").await.unwrap();
+    let schedule = node.schedule("billing", ExactlyOnce::default()).every(Duration::from_secs(1));
+    let shared = stage.clone();
+    let _schedule = schedule
+        .at_most_for(Duration::from_secs(4))
+        .run(move |run| job(shared.clone(), run.id(), run.attempt() == 1))
+        .await
+        .unwrap();
+    stage.server.until(IDLE, "1").await;
+    stage.server.until("SELECT count(*) > 0 FROM invoice", "t").await;
 }
 
 #[tokio::test]

@@ -16,6 +16,7 @@
 
 mod change;
 mod committed;
+mod current_run;
 mod definition;
 mod details;
 mod ledger;
@@ -27,6 +28,8 @@ mod timetable;
 
 pub use change::{Author, Begun, Claimed};
 pub use committed::Committed;
+#[doc(hidden)]
+pub use current_run::CurrentRun;
 pub use definition::{Definition, LANES, LATE, Missed, Overlap, Promise, QUEUED};
 pub use ledger::{Ledger, OpenRun, Outlook, Paused, SkippedRange};
 pub use outcome::{FailedAttempt, PastRun, Skipped, SlotOutcome, SlotReport};

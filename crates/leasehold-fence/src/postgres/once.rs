@@ -10,8 +10,10 @@
 //! The mark is a row in the user's own database. If the first run does not commit, its mark disappears, and
 //! the second run continues.
 
+mod attempt;
 mod error;
 
+pub(crate) use attempt::Attempt;
 pub use error::OnceError;
 
 use super::{
@@ -19,6 +21,7 @@ use super::{
     holders::{RESTORE_WAIT, UNKNOWN_HOLDER, holders, limit_wait},
 };
 use crate::keep;
+use attempt::SHOW_TOKEN;
 use leasehold_core::schedule::{Committed, SlotId};
 use leasehold_postgres_locks::work::{self, LIMIT_IDLE, SAVEPOINT};
 use std::{pin::pin, time::Duration};
@@ -135,6 +138,9 @@ impl SlotTransaction {
     /// * Of two concurrent calls, the later one waits until the earlier one's transaction has ended. Then it
     ///   finds the mark, or does the work. After six minutes, or after the session's own `lock_timeout`, it
     ///   fails with [`OnceError::Busy`].
+    /// * In the job of a schedule, a call does not wait for a run that held the same lease before: it ends
+    ///   that run's session. Both calls must be in the job's own task, and the role must be allowed to end the
+    ///   session, as it is for its own sessions. A commit that waits for a standby is not ended.
     /// * `Ok` means committed.
     /// * If this future is dropped or this process is killed, the transaction is rolled back, unless the
     ///   commit was already sent.
@@ -156,7 +162,10 @@ impl SlotTransaction {
     where
         F: AsyncFnOnce(&Transaction<'_>) -> Result<T, E>,
     {
-        self.remove_expired(client).await;
+        let attempt = Attempt::current(&self.schema, &self.id);
+        // If this fails, the next run tries again. A role without the `DELETE` privilege leaves expired marks
+        // to other roles.
+        let _ = client.batch_execute(&clean_up_sql(&self.schema, attempt.as_ref())).await;
 
         let mut begin = client.build_transaction();
         if let Some(level) = self.level {
@@ -164,7 +173,7 @@ impl SlotTransaction {
         }
         let tx = begin.start().await.map_err(OnceError::Postgres)?;
 
-        let mark_result = work::begin(&tx, pin!(self.mark(&tx))).await;
+        let mark_result = work::begin(&tx, pin!(self.mark(&tx, attempt.as_ref()))).await;
         match mark_result {
             Ok(MarkOutcome::Inserted) => {}
             Ok(MarkOutcome::AlreadyMarked) => {
@@ -199,29 +208,25 @@ impl SlotTransaction {
         rows.ok().and_then(|rows| rows.first()?.try_get(0).ok()).unwrap_or_else(|| UNKNOWN_HOLDER.to_owned())
     }
 
-    /// Deletes expired marks in a separate transaction, so that it holds no locks for long, and its conflicts
-    /// do not affect the job.
-    async fn remove_expired(&self, client: &Client) {
-        // If this fails, the next run tries again. A role without the `DELETE` privilege leaves the cleanup
-        // to other roles.
-        let _ = client.execute_typed(&expire_sql(&self.schema), &[]).await;
-    }
-
     /// Marks the slot, and retries once with a new snapshot after a serialization failure.
-    async fn mark(&self, tx: &Transaction<'_>) -> Result<MarkOutcome, Error> {
-        let result = self.insert_mark(tx).await;
+    async fn mark(&self, tx: &Transaction<'_>, attempt: Option<&Attempt>) -> Result<MarkOutcome, Error> {
+        let result = self.insert_mark(tx, attempt).await;
         match result.as_ref().err().and_then(Error::code) {
             // At REPEATABLE READ and above, a mark that was committed after the snapshot causes an error. A
             // new snapshot contains it.
             Some(code) if *code == SqlState::T_R_SERIALIZATION_FAILURE => {
                 tx.batch_execute(&format!("ROLLBACK AND CHAIN; {SAVEPOINT}")).await?;
-                self.insert_mark(tx).await
+                self.insert_mark(tx, attempt).await
             }
             _ => result,
         }
     }
 
-    async fn insert_mark(&self, tx: &Transaction<'_>) -> Result<MarkOutcome, Error> {
+    async fn insert_mark(
+        &self,
+        tx: &Transaction<'_>,
+        attempt: Option<&Attempt>,
+    ) -> Result<MarkOutcome, Error> {
         let Self { id, schema, retention, .. } = self;
         // With explicit types, no statement is prepared. This matters behind a pooler, which may send the
         // next statement to another session.
@@ -232,6 +237,8 @@ impl SlotTransaction {
                     (&id.schedule.as_str(), Type::TEXT),
                     (&id.slot.unix(), Type::INT8),
                     (&retention.as_secs_f64(), Type::FLOAT8),
+                    (&attempt.map(|attempt| attempt.place.as_str()), Type::TEXT),
+                    (&attempt.map(|attempt| attempt.token), Type::INT8),
                 ],
             )
             .await?;
@@ -239,9 +246,16 @@ impl SlotTransaction {
     }
 }
 
-/// Returns the statement that deletes the expired marks of all schedules.
-pub(crate) fn expire_sql(schema: &str) -> String {
-    format!("DELETE FROM {schema}.slot_mark WHERE expires_at OPERATOR(pg_catalog.<) pg_catalog.now()")
+/// Returns the query that ends the transaction of an earlier attempt, and deletes the expired marks of all
+/// schedules. It is a transaction of its own, so that it holds no locks for long, and its errors do not affect
+/// the job.
+pub(crate) fn clean_up_sql(schema: &str, attempt: Option<&Attempt>) -> String {
+    let expire =
+        format!("DELETE FROM {schema}.slot_mark WHERE expires_at OPERATOR(pg_catalog.<) pg_catalog.now()");
+    match attempt {
+        Some(attempt) => format!("{}; {expire}", attempt.end_earlier_sql()),
+        None => expire,
+    }
 }
 
 /// The key of an advisory lock for the run of schedule `$1` at the Unix time `$2`. The lock excludes nobody:
@@ -250,7 +264,7 @@ const RUN_LOCK_KEY: &str = "pg_catalog.hashtextextended($1, $2)";
 
 /// Returns the statement that marks the slot of schedule `$1` at the Unix time `$2`, for `$3` seconds. The
 /// statement yields a row if the mark is new. It then also limits the transaction's idle time, and takes the
-/// lock of [`RUN_LOCK_KEY`].
+/// lock of [`RUN_LOCK_KEY`], and those of the [`Attempt`] with the place `$4` and the token `$5`.
 pub(crate) fn mark_sql(schema: &str) -> String {
     // The wait outlasts the five minutes for which a paused run may be idle.
     let set_lock_timeout = limit_wait("6min");
@@ -258,7 +272,8 @@ pub(crate) fn mark_sql(schema: &str) -> String {
         "INSERT INTO {schema}.slot_mark (schedule, slot, expires_at)
          SELECT $1, pg_catalog.to_timestamp($2), pg_catalog.now() OPERATOR(pg_catalog.+) pg_catalog.make_interval(secs => $3)
          WHERE {set_lock_timeout} ON CONFLICT DO NOTHING
-         RETURNING {RESTORE_WAIT}, {LIMIT_IDLE}, pg_catalog.pg_try_advisory_xact_lock_shared({RUN_LOCK_KEY})"
+         RETURNING {RESTORE_WAIT}, {LIMIT_IDLE}, pg_catalog.pg_try_advisory_xact_lock_shared({RUN_LOCK_KEY}),
+           {SHOW_TOKEN}"
     )
 }
 

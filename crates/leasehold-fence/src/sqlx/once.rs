@@ -12,7 +12,7 @@ use crate::{
     keep,
     postgres::{
         holders::UNKNOWN_HOLDER,
-        once::{MarkOutcome, expire_sql, holder_sql, mark_sql},
+        once::{Attempt, MarkOutcome, clean_up_sql, holder_sql, mark_sql},
         refused::NO_MARKS,
     },
 };
@@ -48,11 +48,12 @@ impl Database {
         F: AsyncFnOnce(&mut PgConnection) -> Result<T, E>,
     {
         let mut guard = ConnectionGuard::acquire(&self.pool).await.map_err(TransactionError::Postgres)?;
-        // If this fails, a later run deletes the expired marks.
-        let _ = guard.connection().execute(AssertSqlSafe(expire_sql(&self.schema))).await;
+        let attempt = Attempt::current(&self.schema, id);
+        // If this fails, a later run tries again.
+        let _ = guard.connection().execute(AssertSqlSafe(clean_up_sql(&self.schema, attempt.as_ref()))).await;
 
         let mut tx = guard.begin("BEGIN").await.map_err(TransactionError::Postgres)?;
-        let work_result = match self.mark(&mut tx, id).await {
+        let work_result = match self.mark(&mut tx, id, attempt.as_ref()).await {
             Ok(MarkOutcome::Inserted) => {
                 effect(&mut tx).await.map(|_| Committed::new(id.clone())).map_err(TransactionError::Work)
             }
@@ -75,10 +76,20 @@ impl Database {
     }
 
     /// Marks the slot, and retries once with a new snapshot after a serialization failure.
-    async fn mark(&self, tx: &mut PgConnection, id: &SlotId) -> sqlx::Result<MarkOutcome> {
+    async fn mark(
+        &self,
+        tx: &mut PgConnection,
+        id: &SlotId,
+        attempt: Option<&Attempt>,
+    ) -> sqlx::Result<MarkOutcome> {
         let insert = || {
             let query = statement(AssertSqlSafe(mark_sql(&self.schema)));
-            query.bind(id.schedule.as_str()).bind(id.slot.unix()).bind(self.retention.as_secs_f64())
+            query
+                .bind(id.schedule.as_str())
+                .bind(id.slot.unix())
+                .bind(self.retention.as_secs_f64())
+                .bind(attempt.map(|attempt| attempt.place.as_str()))
+                .bind(attempt.map(|attempt| attempt.token))
         };
         let mut result = tx.execute(insert()).await;
         if result.as_ref().err().and_then(code) == Some(SqlState::T_R_SERIALIZATION_FAILURE) {

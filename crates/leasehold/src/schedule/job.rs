@@ -11,7 +11,7 @@ use crate::{
 use futures_util::FutureExt;
 use leasehold_core::{
     LostCause, Moment, WorkEnd,
-    schedule::{Definition, SlotOutcome},
+    schedule::{CurrentRun, Definition, SlotOutcome},
 };
 use std::{
     fmt,
@@ -73,8 +73,9 @@ impl Job {
     async fn call(&self, run: Run) -> SlotOutcome {
         let term = run.term.clone();
         let work = self.work.clone();
+        let current = CurrentRun { lease: term.name().clone(), fence: term.fence() };
         // Called inside `catch_unwind`, because the closure itself may panic.
-        let future = AssertUnwindSafe(async move { work(run).await }).catch_unwind();
+        let future = AssertUnwindSafe(current.scope(async move { work(run).await })).catch_unwind();
         let result = match self.at_most_for {
             Some(limit) => match tokio::time::timeout(limit, future).await {
                 Ok(result) => result,
