@@ -7,6 +7,7 @@ pub(crate) mod cause;
 pub(crate) mod event;
 pub(crate) mod failure;
 pub(crate) mod incidents;
+pub(crate) mod lasting_failures;
 pub(crate) mod measurement;
 pub(crate) mod origins;
 pub(crate) mod probe;

@@ -7,7 +7,7 @@ use super::{
     admission::{Admission, MAX_LIMIT},
     pauses::{Pauses, Recovery},
 };
-use crate::observe::incidents::Incidents;
+use crate::observe::{incidents::Incidents, lasting_failures::LastingFailures};
 use futures_util::{
     FutureExt, StreamExt,
     stream::{self, BoxStream},
@@ -52,6 +52,7 @@ pub struct StoreHandle {
     /// Groups the warnings about many leases. It is kept here because all code that logs them has this
     /// handle.
     incidents: Arc<Incidents>,
+    lasting_failures: Arc<LastingFailures>,
 }
 
 impl StoreHandle {
@@ -66,6 +67,7 @@ impl StoreHandle {
             admission: Arc::default(),
             recovery: Arc::default(),
             incidents: Arc::default(),
+            lasting_failures: Arc::default(),
         }
     }
 
@@ -98,6 +100,10 @@ impl StoreHandle {
 
     pub(crate) const fn incidents(&self) -> &Arc<Incidents> {
         &self.incidents
+    }
+
+    pub(crate) fn lasting_failures(&self) -> &LastingFailures {
+        &self.lasting_failures
     }
 
     /// Returns the store's own timeout for one request, or zero if it has none.
@@ -153,7 +159,7 @@ impl StoreHandle {
     where
         F: Future<Output = Result<T, StoreError>>,
     {
-        self.call(verb, None, self.limit(verb), operation).await?.inspect(|_| self.on_answer())
+        self.on_result(verb, None, self.call(verb, None, self.limit(verb), operation).await.flatten())
     }
 
     /// Like [`Self::ask`], but names the lease in the error for a timeout or a panic.
@@ -166,7 +172,18 @@ impl StoreHandle {
     where
         F: Future<Output = Result<T, StoreError>>,
     {
-        self.call(verb, Some(lease), self.limit(verb), request).await?.inspect(|_| self.on_answer())
+        let result = self.call(verb, Some(lease), self.limit(verb), request).await.flatten();
+        self.on_result(verb, Some(lease), result)
+    }
+
+    fn on_result<T>(
+        &self,
+        verb: Verb,
+        lease: Option<&LeaseName>,
+        result: Result<T, StoreError>,
+    ) -> Result<T, StoreError> {
+        self.lasting_failures.record(verb, lease, result.as_ref().err());
+        result.inspect(|_| self.on_answer())
     }
 
     /// Runs a request with the timeout `within`, which includes any wait for the concurrency limit. Fails

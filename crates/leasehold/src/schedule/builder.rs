@@ -389,13 +389,14 @@ impl<P: Promise> ScheduleBuilder<P> {
         }
         let ctx = self.node.context().clone();
         // Validate the lease options now, so that a mistake is reported before the first run.
-        self.options.settings(&ctx)?;
+        let ttl = self.options.settings(&ctx)?.timing.ttl();
 
         let definition = self.definition(timetable);
         let job = Job::new::<P, _, _, _>(job, self.at_least_for, self.at_most_for);
         Ok(Settings {
             ctx,
             name,
+            ttl,
             job,
             version: self.job_version.map(JobVersion::new),
             initial_ledger: Ledger::new(definition, since),

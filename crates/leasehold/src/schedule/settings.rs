@@ -43,6 +43,8 @@ pub(super) struct Settings {
     pub(super) ctx: Context,
     /// The name of the schedule, which is also the name of its lease.
     pub(super) name: LeaseName,
+    /// The ttl of the leases of its lanes.
+    pub(super) ttl: Duration,
     pub(super) job: Job,
     pub(super) version: Option<JobVersion>,
     /// The ledger that this replica creates for a new schedule. It holds this replica's definition.
@@ -96,8 +98,8 @@ impl Settings {
         Ok(read.inspect(|stored| self.remember(&stored.ledger)))
     }
 
-    /// Changes the ledger, and reports the slots that the change decides. Retries for as long as the caller
-    /// waits. Returns the last output of `decide`, and the ledger as it is stored now.
+    /// Changes the ledger, and reports the slots that the change decides. Retries for about one ttl.
+    /// Returns the last output of `decide`, and the ledger as it is stored now.
     ///
     /// Each report becomes an event, and failures also go to the `on_failure` hook. A missing ledger is
     /// created from [`fallback_ledger`](Self::fallback_ledger), and the stored one is cached.
@@ -128,9 +130,10 @@ impl Settings {
             Decision { output, reports, skipped_range: before.skipped_range(ledger, now) }
         };
 
-        let store = TimeLimitedLedgers { store: self.ctx.store.clone() };
+        let store = TimeLimitedLedgers::new(self.ctx.store.clone());
         let request = Box::pin(change(&store, &self.name, cached_ledger, create, edit));
-        let (Decision { output, reports, skipped_range }, stored) = request.await?;
+        let (Decision { output, reports, skipped_range }, stored) =
+            store.limit_change(&self.name, self.ttl, request).await?;
 
         if was_lost.into_inner() {
             telemetry::ledger_restored(&self.name);

@@ -15,6 +15,7 @@ mod fenced;
 mod guards;
 mod handoffs;
 mod holds;
+mod lasting_failures;
 mod late_guards;
 mod long_waits;
 mod losses;
