@@ -1,10 +1,14 @@
 //! Open-loop load: callers that keep arriving, whatever has become of the earlier ones.
 
 mod deadlines;
+mod fleet;
 mod long_queues;
 mod readers;
+mod recovery;
+mod room;
 mod saturation;
 mod semaphores;
+mod server;
 
 use super::{metered::Metered, stage::Stage};
 use futures_util::future::try_join_all;

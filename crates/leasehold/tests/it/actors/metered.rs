@@ -22,7 +22,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 /// Clones share the counts and the queue.
 #[derive(Debug, Clone)]
 pub(super) struct Metered {
-    driver: MemoryDriver,
+    pub(super) driver: MemoryDriver,
     counts: Counter,
     /// Set if requests take time. A request costs its time also if the caller stops waiting.
     busy_until: Option<Arc<Mutex<Instant>>>,
@@ -138,7 +138,7 @@ impl Metered {
         self.wait_in_line(self.slow.as_ref().map_or(cost, |(cost, _)| *cost)).await;
     }
 
-    async fn wait_in_line(&self, cost: Duration) {
+    pub(super) async fn wait_in_line(&self, cost: Duration) {
         let Some(busy_until) = &self.busy_until else { return };
         let until = {
             let mut until = busy_until.lock().unwrap();
