@@ -60,6 +60,8 @@ pub(crate) struct Catalogue {
     pub(crate) runtime_lag: Histogram<f64>,
     pub(crate) call_duration: Histogram<f64>,
     pub(crate) cold_standbys: UpDownCounter<i64>,
+    pub(crate) admission_backlog: UpDownCounter<i64>,
+    pub(crate) admission_limit: UpDownCounter<i64>,
     pub(crate) calls_waiting: UpDownCounter<i64>,
     pub(crate) call_queue_duration: Histogram<f64>,
     pub(crate) calls_refused: Counter<u64>,
@@ -148,6 +150,16 @@ impl Catalogue {
                 "leasehold.standbys.cold",
                 "{standby}",
                 "Standbys that would start cold.",
+            ),
+            admission_backlog: up_down_counter(
+                "leasehold.admission.backlog",
+                "{hold}",
+                "Holds that wait because the store does not keep up.",
+            ),
+            admission_limit: up_down_counter(
+                "leasehold.admission.limit",
+                "{request}",
+                "The requests in flight below which a new hold may begin.",
             ),
             calls_waiting: up_down_counter(
                 "leasehold.calls.waiting",

@@ -142,6 +142,8 @@ impl Meter {
             Measurement::ColdStandbys { lease, change, .. } => {
                 catalogue.cold_standbys.add(*change, &[self.label(lease)]);
             }
+            Measurement::AdmissionBacklog { change, .. } => catalogue.admission_backlog.add(*change, &[]),
+            Measurement::AdmissionLimit { change, .. } => catalogue.admission_limit.add(*change, &[]),
             Measurement::RuntimeLag { runtime, late } => {
                 catalogue.runtime_lag.record(late.as_secs_f64(), &[KeyValue::new("runtime", *runtime)]);
             }

@@ -12,7 +12,10 @@ mod campaign_trace;
 mod obstacle_log;
 
 use crate::{
-    client::store_client::{AcquireCall, AcquireMode, Acquired, StoreClientMsg},
+    client::{
+        admission::Lane,
+        store_client::{AcquireCall, AcquireMode, Acquired, StoreClientMsg},
+    },
     context::Context,
     observe::event::Happening,
     queue::{self, Join},
@@ -40,6 +43,8 @@ pub(crate) struct AcquireOptions {
     pub(crate) trace: TraceContext,
     /// When the wait for the lease began.
     pub(crate) begun: Moment,
+    /// Where a hold waits if the store is saturated. An election never does.
+    pub(crate) lane: Lane,
     /// Whether a win is logged at level debug.
     pub(crate) is_quiet: bool,
 }
@@ -201,8 +206,9 @@ impl Acquisition {
             trace,
         };
         let unsent = self.ctx.store.admission().count_unsent();
-        let call = AcquireCall { request, mode, unsent, within: self.options.timing.trust() };
-        StoreClientMsg::Acquire { call, is_repeat, done }
+        let call = AcquireCall { request, mode, within: self.options.timing.trust() };
+        let has_failed = matches!(self.campaign.obstacle(), Some(Obstacle::Store(_) | Obstacle::Late { .. }));
+        StoreClientMsg::Acquire { call, unsent, is_repeat, has_failed, done }
     }
 
     /// Cancels the latest attempt, for [`Action::Undo`]. The store client releases the lease in the
@@ -214,6 +220,7 @@ impl Acquisition {
                 name,
                 attempt,
                 ttl: self.options.timing.ttl(),
+                caller: (self.options.lane, self.ctx.now().since(self.options.begun)),
             });
         }
     }

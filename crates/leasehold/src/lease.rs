@@ -47,6 +47,7 @@ pub use semaphore::Semaphore;
 
 use crate::{
     acquisition::AcquireOptions,
+    client::admission::Lane,
     error::{ConfigError, HoldError},
     finished::Finished,
     holding::holder::Settings,
@@ -599,6 +600,7 @@ impl Lease {
             crash_witness: self.options.crash_witness,
             trace: ctx.traces.here(),
             begun,
+            lane: Lane::of_hold(self.options.priority, self.wait.limit()),
             is_quiet,
         };
         let demand = Demand {

@@ -4,7 +4,7 @@
 #![allow(missing_docs, clippy::missing_errors_doc, reason = "hidden, and the store documents its verbs")]
 
 use super::{
-    admission::{Admission, MAX_LIMIT},
+    admission::{Admission, Class, Permit},
     pauses::{Pauses, Recovery},
 };
 use crate::observe::{incidents::Incidents, lasting_failures::LastingFailures};
@@ -20,17 +20,10 @@ use leasehold_core::{
     store::{ShareMode, SharedRecord, Sharers},
 };
 use std::{fmt, future::pending, panic::AssertUnwindSafe, sync::Arc, time::Duration};
-use tokio::{
-    sync::Semaphore,
-    time::{Instant, timeout},
-};
+use tokio::time::{Instant, timeout};
 
 /// The timeout of a request if the store's own timeout is shorter, or if it has none.
 const DEFAULT_MIN_TIMEOUT: Duration = Duration::from_secs(10);
-/// The maximum number of requests in flight, apart from renewals, releases and subscriptions. Further
-/// requests wait in this handle, and not in the store's queue ahead of renewals. It exceeds [`MAX_LIMIT`],
-/// the limit on new acquire requests for locks, to leave room for elections and groups.
-const MAX_IN_FLIGHT: usize = MAX_LIMIT + 32;
 /// The first pause before a watch is reopened.
 const FIRST_REOPEN_PAUSE: Duration = Duration::from_millis(100);
 /// The longest pause before a watch is reopened.
@@ -43,9 +36,9 @@ pub struct StoreHandle {
     store: SharedStore,
     /// The lower bound of the timeout of each request.
     min_timeout: Duration,
-    /// Enforces [`MAX_IN_FLIGHT`].
-    in_flight: Arc<Semaphore>,
-    /// Delays new holds while the store does not keep up.
+    /// Whether each request repeats a failed one, or cleans up after it.
+    is_for_retries: bool,
+    /// Delays requests while the store does not keep up.
     admission: Arc<Admission>,
     /// Ends the backoff of other tasks when the store answers again.
     recovery: Arc<Recovery>,
@@ -59,11 +52,10 @@ impl StoreHandle {
     /// Wraps a store. A node has its own handle: [`Node::store_handle`](crate::Node::store_handle).
     #[must_use]
     pub fn new(store: SharedStore) -> Self {
-        let in_flight = Arc::new(Semaphore::new(MAX_IN_FLIGHT));
         Self {
             store,
             min_timeout: DEFAULT_MIN_TIMEOUT,
-            in_flight,
+            is_for_retries: false,
             admission: Arc::default(),
             recovery: Arc::default(),
             incidents: Arc::default(),
@@ -76,6 +68,11 @@ impl StoreHandle {
     #[must_use]
     pub fn with_min_limit(&self, min_limit: Duration) -> Self {
         Self { min_timeout: min_limit, ..self.clone() }
+    }
+
+    /// Returns a handle whose requests, even releases, each wait for a turn as new holds do.
+    pub(super) fn for_retries(&self) -> Self {
+        Self { is_for_retries: true, ..self.clone() }
     }
 
     /// Returns the store itself, for an operation of several requests inside [`ask`](Self::ask).
@@ -119,6 +116,7 @@ impl StoreHandle {
 
     /// Signals that the store has answered, which cuts this node's [`pauses`](Self::pauses) short.
     pub(super) fn on_answer(&self) {
+        self.admission.on_answer();
         self.recovery.answered.notify_waiters();
     }
 
@@ -172,7 +170,15 @@ impl StoreHandle {
     where
         F: Future<Output = Result<T, StoreError>>,
     {
-        let result = self.call(verb, Some(lease), self.limit(verb), request).await.flatten();
+        let class = if self.is_for_retries { Class::Retry } else { Class::Ongoing };
+        let result = match self.permit(class, verb, self.limit(verb)).await {
+            Ok((permit, within)) => {
+                let result = self.call_at_once(verb, Some(lease), within, request).await.flatten();
+                // Callers that contend send mostly such requests, so their timeouts must lower the limit too.
+                result.inspect_err(|_| permit.finish(false))
+            }
+            Err(error) => Err(error.on(lease)),
+        };
         self.on_result(verb, Some(lease), result)
     }
 
@@ -186,8 +192,29 @@ impl StoreHandle {
         result.inspect(|_| self.on_answer())
     }
 
-    /// Runs a request with the timeout `within`, which includes any wait for the concurrency limit. Fails
-    /// only on a timeout or a panic; the store's own errors are part of `F::Output`.
+    /// Waits for the permit of a request that has `within` for both. Returns it with the time that is left.
+    pub(super) async fn permit(
+        &self,
+        class: Class,
+        verb: Verb,
+        within: Duration,
+    ) -> Result<(Permit, Duration), StoreError> {
+        if let Some(permit) = self.admission.try_permit(class) {
+            return Ok((permit, within));
+        }
+        // Keep a quarter of the time for the request itself. Sent any later, it would load the store although
+        // nobody would wait for the answer.
+        let max_wait = within - within / 4;
+        let started_at = Instant::now();
+        match Box::pin(timeout(max_wait, self.admission.permit(class))).await {
+            Ok(permit) => Ok((permit, within.saturating_sub(started_at.elapsed()))),
+            // The request was never sent, so it is known to have had no effect.
+            Err(_) => Err(self.timeout_error(verb, max_wait).with_unknown(false)),
+        }
+    }
+
+    /// Runs a request with the timeout `within`, which includes any wait for its permit. Fails only on a
+    /// timeout or a panic; the store's own errors are part of `F::Output`.
     async fn call<F: Future>(
         &self,
         verb: Verb,
@@ -195,37 +222,35 @@ impl StoreHandle {
         within: Duration,
         request: impl FnOnce() -> F,
     ) -> Result<F::Output, StoreError> {
-        let with_lease = |error: StoreError| match lease {
-            Some(lease) => error.on(lease),
-            None => error,
-        };
-        let timed_out = |after| with_lease(self.timeout_error(verb, after));
-        let started_at = Instant::now();
-        // Declared outside of the match, so that the request stays counted until this function returns.
-        let _counted_request;
-        let _permit = match verb {
-            // These bypass the concurrency limit. Renewals and releases must not wait behind other requests.
-            // Subscriptions share one connection, and may take long to open.
+        let class = match verb {
+            _ if self.is_for_retries => Some(Class::Retry),
+            // Renewals and releases must not wait behind other requests. Subscriptions share one connection,
+            // and may take long to open.
             Verb::Renew | Verb::Release | Verb::Watch | Verb::Inbox => None,
-            _ => {
-                _counted_request = self.admission.count_request();
-                // Keep a quarter of the time for the request itself. Sent any later, it would load the store
-                // although nobody would wait for the answer.
-                let max_wait = within - within / 4;
-                let permit = match self.in_flight.try_acquire() {
-                    Ok(permit) => Ok(Ok(permit)),
-                    Err(_) => Box::pin(timeout(max_wait, self.in_flight.acquire())).await,
-                };
-                // A request that times out here was never sent, so it is known to have had no effect.
-                Some(permit.map_err(|_| timed_out(max_wait).with_unknown(false))?)
-            }
+            _ => Some(Class::Ongoing),
         };
+        let mut time_left = within;
+        let _permit;
+        if let Some(class) = class {
+            (_permit, time_left) =
+                self.permit(class, verb, within).await.map_err(|error| on(error, lease))?;
+        }
+        self.call_at_once(verb, lease, time_left, request).await
+    }
 
+    /// Like [`Self::call`], for a request that has its permit or needs none.
+    async fn call_at_once<F: Future>(
+        &self,
+        verb: Verb,
+        lease: Option<&LeaseName>,
+        within: Duration,
+        request: impl FnOnce() -> F,
+    ) -> Result<F::Output, StoreError> {
         // The store may also panic before it returns its future.
         let guarded_request = AssertUnwindSafe(async { request().await }).catch_unwind();
-        match timeout(within.saturating_sub(started_at.elapsed()), guarded_request).await {
-            Ok(answer) => answer.map_err(|_| with_lease(self.panic_error(verb))),
-            Err(_) => Err(timed_out(within)),
+        match timeout(within, guarded_request).await {
+            Ok(answer) => answer.map_err(|_| on(self.panic_error(verb), lease)),
+            Err(_) => Err(on(self.timeout_error(verb, within), lease)),
         }
     }
 
@@ -246,12 +271,17 @@ impl StoreHandle {
     /// trusted.
     ///
     /// Reports the latency to admission control, and calls [`Self::on_answer`] unless the request fails.
-    pub(crate) async fn acquire(&self, request: &AcquireRequest, within: Duration) -> Acquire {
+    pub(super) async fn acquire(
+        &self,
+        request: &AcquireRequest,
+        within: Duration,
+        permit: Permit,
+    ) -> Acquire {
         let within = within.min(self.limit(Verb::Acquire));
-        let timer = self.admission.time_request();
-        let call = self.call(Verb::Acquire, Some(&request.name), within, || self.store.acquire(request));
+        let call =
+            self.call_at_once(Verb::Acquire, Some(&request.name), within, || self.store.acquire(request));
         let answer = call.await.unwrap_or_else(acquire_failed);
-        timer.finish(is_success(&answer));
+        permit.finish(is_success(&answer));
         if is_success(&answer) {
             self.on_answer();
         }
@@ -262,22 +292,33 @@ impl StoreHandle {
     /// nothing was changed, and that the caller must fall back to `acquire`.
     ///
     /// Unlike `acquire`, this does not call [`Self::on_answer`].
-    pub(crate) async fn acquire_new(&self, request: &AcquireRequest, within: Duration) -> Option<Acquire> {
+    pub(super) async fn acquire_new(
+        &self,
+        request: &AcquireRequest,
+        within: Duration,
+        permit: Permit,
+    ) -> Option<Acquire> {
         let within = within.min(self.limit(Verb::Acquire));
-        let timer = self.admission.time_request();
-        let call = self.call(Verb::Acquire, Some(&request.name), within, || self.store.acquire_new(request));
+        let call =
+            self.call_at_once(Verb::Acquire, Some(&request.name), within, || self.store.acquire_new(request));
         let answer = call.await.unwrap_or_else(|error| Some(acquire_failed(error)));
-        timer.finish(answer.as_ref().is_none_or(is_success));
+        permit.finish(answer.as_ref().is_none_or(is_success));
         answer
     }
 
     /// Like [`acquire`](Self::acquire), but requests shared access, and does not call [`Self::on_answer`].
-    pub(crate) async fn share(&self, request: &AcquireRequest, mode: ShareMode, within: Duration) -> Acquire {
+    pub(super) async fn share(
+        &self,
+        request: &AcquireRequest,
+        mode: ShareMode,
+        within: Duration,
+        permit: Permit,
+    ) -> Acquire {
         let within = within.min(self.limit(Verb::Acquire));
-        let timer = self.admission.time_request();
-        let call = self.call(Verb::Acquire, Some(&request.name), within, || self.store.share(request, mode));
+        let call =
+            self.call_at_once(Verb::Acquire, Some(&request.name), within, || self.store.share(request, mode));
         let answer = call.await.unwrap_or_else(acquire_failed);
-        timer.finish(is_success(&answer));
+        permit.finish(is_success(&answer));
         answer
     }
 
@@ -435,6 +476,13 @@ impl StoreHandle {
             WatchState { store: self.clone(), scope, watch, pauses, has_ended: false, last_error: None };
         let events = stream::unfold(state, |mut state| async { Some((state.next().await, state)) });
         Subscription(events.boxed())
+    }
+}
+
+fn on(error: StoreError, lease: Option<&LeaseName>) -> StoreError {
+    match lease {
+        Some(lease) => error.on(lease),
+        None => error,
     }
 }
 

@@ -10,18 +10,21 @@ mod candidacies;
 mod inbox;
 mod rank;
 mod readers;
-mod withdrawal;
 
 pub(crate) use candidacies::{AfterAnnounce, EntryLife};
 pub(crate) use rank::Rank;
 
 use crate::{
-    client::{calls::Calls, handle::StoreHandle},
+    client::{
+        calls::Calls,
+        handle::StoreHandle,
+        store_client::{Leftover, StoreClientMsg},
+    },
     observe::telemetry,
     support::reply::{Callback, Reply},
 };
 use barrier::Barriers;
-use candidacies::Candidacies;
+use candidacies::{Candidacies, Withdrawal};
 use futures_util::{FutureExt, StreamExt, stream};
 use leasehold_core::{
     AttemptId, Candidacy, LeaseName, LeaseRecord, Message, ReplicaId, Retry, Verb, handoff::request,
@@ -35,13 +38,9 @@ use std::{
     time::Duration,
 };
 use tokio::{
-    sync::{
-        oneshot::{self, error::TryRecvError},
-        watch,
-    },
+    sync::oneshot::{self, error::TryRecvError},
     time::timeout,
 };
-use withdrawal::Withdrawal;
 
 /// How long a handoff's progress report waits for the previous report, whose request may hang.
 const PREVIOUS_REPORT_TIMEOUT: Duration = Duration::from_secs(2);
@@ -107,6 +106,7 @@ impl ractor::Message for MessengerMsg {}
 
 pub(crate) struct MessengerArgs {
     pub(crate) store: StoreHandle,
+    pub(crate) store_client: ActorRef<StoreClientMsg>,
     pub(crate) replica: ReplicaId,
 }
 
@@ -117,6 +117,7 @@ pub(crate) struct Messenger;
 pub(crate) struct MessengerState {
     me: ActorRef<MessengerMsg>,
     store: StoreHandle,
+    store_client: ActorRef<StoreClientMsg>,
     replica: ReplicaId,
     candidacies: Candidacies,
     barriers: Barriers,
@@ -136,7 +137,6 @@ pub(crate) struct MessengerState {
     last_report: HashMap<ReplicaId, oneshot::Receiver<()>>,
     /// The callers of `Close` that still wait for their reply.
     close_replies: Vec<Reply<()>>,
-    is_closing: watch::Sender<bool>,
 }
 
 #[cfg_attr(feature = "async-trait", ractor::async_trait)]
@@ -154,6 +154,7 @@ impl Actor for Messenger {
             candidacies: Candidacies::new(me.clone(), &args.store),
             me,
             store: args.store.with_min_limit(MIN_TIMEOUT),
+            store_client: args.store_client,
             replica: args.replica,
             barriers: Barriers::default(),
             readers: Readers::default(),
@@ -163,7 +164,6 @@ impl Actor for Messenger {
             inbox_task: None,
             last_report: HashMap::new(),
             close_replies: Vec::new(),
-            is_closing: watch::Sender::new(false),
         })
     }
 
@@ -262,8 +262,18 @@ impl MessengerState {
         self.candidacies.start_batch(batch, task);
     }
 
-    fn withdraw(&mut self, withdrawal: Withdrawal) {
-        self.calls.start(withdrawal.run(self.store.clone(), self.is_closing.subscribe()));
+    /// Removes an entry from its roster. The clean-up repeats a failure, because the stale entry of an exclusive
+    /// waiter would block callers that want shared access.
+    fn withdraw(&mut self, Withdrawal { candidacy, ttl }: Withdrawal) {
+        let store = self.store.clone();
+        let store_client = self.store_client.clone();
+        self.calls.start(async move {
+            let Err(error) = store.withdraw(&candidacy).await else { return };
+            telemetry::roster_request_failed(&candidacy.name, &error);
+            if error.retry() == Retry::Soon {
+                let _ = store_client.cast(StoreClientMsg::CleanUp(Box::new(Leftover::entry(candidacy, ttl))));
+            }
+        });
     }
 
     /// Starts examining the sharers, or queues the caller for the next round if one is in progress.
@@ -407,7 +417,6 @@ impl MessengerState {
 
     fn close(&mut self, done: Reply<()>) {
         self.stop_listening();
-        self.is_closing.send_replace(true);
         for withdrawal in self.candidacies.close() {
             self.withdraw(withdrawal);
         }

@@ -9,33 +9,37 @@
 //! the same id.
 
 mod acquire;
+mod cleanup;
 mod in_flight;
-mod leftovers;
-mod overdue;
 mod release;
 mod renewal_meters;
 mod renewals;
 mod settle;
 mod tenure_id;
-mod undo;
 mod urgent;
 
 pub(crate) use acquire::{AcquireCall, AcquireMode, Acquired};
+pub(crate) use cleanup::Leftover;
 pub(crate) use release::{PendingRelease, ReleaseRequest};
 pub(crate) use renewals::{LastSeen, RenewalEvent, RenewalJob};
 pub(crate) use tenure_id::TenureId;
 
 use crate::{
-    client::{floors::Floors, handle::StoreHandle, watcher::WatcherMsg},
+    client::{
+        admission::{Lane, UnsentRequest},
+        floors::Floors,
+        handle::StoreHandle,
+        watcher::WatcherMsg,
+    },
     observe::{event::Events, measurement::Meters, spans::Traces},
     stopped::WorstOutcome,
     support::reply::Reply,
 };
+use cleanup::Cleanup;
 use in_flight::InFlight;
 use leasehold_core::{
     AttemptId, Clock, LeaseName, LeaseRecord, ReplicaId, StoreError, store::SharedRecord, tenure::Action,
 };
-use leftovers::Leftovers;
 use ractor::{Actor, ActorProcessingErr, ActorRef, SupervisionEvent};
 use std::{sync::Arc, time::Duration};
 use tokio::sync::watch;
@@ -49,16 +53,28 @@ pub(crate) enum StoreClientMsg {
     /// Acquire a lease. The answer is `None` only for [`AcquireMode::IfNew`].
     Acquire {
         call: AcquireCall,
+        /// Counts the request against the node's limit while it is in the mailbox.
+        unsent: UnsentRequest,
         /// Whether an earlier request of this attempt may have been granted.
         is_repeat: bool,
+        /// Whether the caller's previous request has failed.
+        has_failed: bool,
         done: Reply<Option<Acquired>>,
     },
     /// An acquire request has been answered, or has timed out.
     AcquireDone { attempt: AttemptId, acquired: Option<Acquired> },
     /// Undo an attempt: if it was granted, or is granted later, release its claim in the background. After an
     /// unknown outcome, the store is polled for the claim for 2 s, because the request may arrive late. An
-    /// unsent request is dropped.
-    Undo { name: LeaseName, attempt: AttemptId, ttl: Duration },
+    /// unsent request is dropped. `caller` is the lane of the caller, and how long it has waited.
+    Undo { name: LeaseName, attempt: AttemptId, ttl: Duration, caller: (Lane, Duration) },
+    /// Remove something from the store in the background.
+    CleanUp(Box<Leftover>),
+    /// A try of the clean-up has ended.
+    CleanupTried { number: u64, outcome: cleanup::Outcome },
+    /// A timer of the clean-up is due.
+    CleanupDue,
+    /// The clean-up's pause after a failure is over.
+    CleanupResumed,
     /// Renew a claim until its tenure is over, or until `Forget`. `actions` are the first actions of the
     /// tenure.
     StartRenewing { job: Box<RenewalJob>, actions: Vec<Action> },
@@ -113,25 +129,33 @@ pub(crate) struct StoreClientArgs {
 
 /// What the tasks of all requests share.
 struct Shared {
+    client: ActorRef<StoreClientMsg>,
     store: StoreHandle,
     /// The same store with a short timeout, for requests that are repeated.
     short_timeout_store: StoreHandle,
+    /// The same as `short_timeout_store`, but each request waits for a turn.
+    retry_store: StoreHandle,
     floors: Floors,
     clock: Arc<dyn Clock>,
     events: Events,
     meters: Meters,
     traces: Traces,
-    /// Retries the releases that are still unconfirmed after their ttl.
-    leftover_claims: Leftovers,
-    /// Does the same for undone attempts. They have their own limit, because each call during an outage
-    /// can add one, which would crowd out the claims.
-    leftover_attempts: Leftovers,
     /// The worst outcome so far, which the node's shutdown reports. Tasks update it directly, because a
     /// release can time out during a shutdown long before the store client closes.
     worst_outcome: WorstOutcome,
-    /// Set when closing begins: searches for the claims of undone attempts are cut short, and unconfirmed
-    /// releases are retried at once.
+    /// Set when closing begins.
     is_closing: watch::Sender<bool>,
+}
+
+impl Shared {
+    fn clean_up(&self, leftover: Leftover) {
+        let _ = self.client.cast(StoreClientMsg::CleanUp(Box::new(leftover)));
+    }
+
+    /// Returns the handle for a request that repeats a failed one. A shutdown has no time to wait for turns.
+    fn store_for_retry(&self) -> &StoreHandle {
+        if *self.is_closing.borrow() { &self.short_timeout_store } else { &self.retry_store }
+    }
 }
 
 /// The actor that sends a node's lease requests. Its state and handlers are in [`InFlight`].
@@ -159,9 +183,19 @@ impl Actor for StoreClient {
     ) -> Result<(), ActorProcessingErr> {
         in_flight.handle_urgent();
         match msg {
-            StoreClientMsg::Acquire { call, is_repeat, done } => in_flight.acquire(call, is_repeat, done),
+            StoreClientMsg::Acquire { call, unsent, is_repeat, has_failed, done } => {
+                // From here on, its permit counts the request.
+                drop(unsent);
+                in_flight.acquire(call, is_repeat, has_failed, done);
+            }
             StoreClientMsg::AcquireDone { attempt, acquired } => in_flight.on_acquire_done(attempt, acquired),
-            StoreClientMsg::Undo { name, attempt, ttl } => in_flight.undo(name, attempt, ttl),
+            StoreClientMsg::Undo { name, attempt, ttl, caller } => in_flight.undo(name, attempt, ttl, caller),
+            StoreClientMsg::CleanUp(leftover) => in_flight.update_cleanup(|cleanup| cleanup.add(*leftover)),
+            StoreClientMsg::CleanupTried { number, outcome } => {
+                in_flight.update_cleanup(|cleanup| cleanup.on_tried(number, outcome));
+            }
+            StoreClientMsg::CleanupDue => in_flight.update_cleanup(Cleanup::on_timer),
+            StoreClientMsg::CleanupResumed => in_flight.update_cleanup(Cleanup::on_pause_end),
             StoreClientMsg::StartRenewing { job, actions } => {
                 in_flight.update_renewals(|renewals| renewals.add(job, actions));
             }

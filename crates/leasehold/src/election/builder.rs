@@ -6,6 +6,7 @@ use super::{
 };
 use crate::{
     acquisition::AcquireOptions,
+    client::admission::Lane,
     departure::{Departure, Successors},
     error::{ConfigError, StartError},
     lease_options::{LeaseOptions, lease_option_setters},
@@ -409,6 +410,7 @@ impl ElectionBuilder {
         }
 
         let options = AcquireOptions {
+            lane: Lane::default(),
             name: name.clone(),
             timing: settings.timing,
             patience: Patience::Forever,

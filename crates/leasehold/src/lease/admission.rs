@@ -8,13 +8,14 @@
 //! wait for one lease.
 
 use super::{
-    deadline::ANSWER_WITHIN, handle::HoldHandle, inbox::sleep_until, pending::PendingHold,
-    request::Abandoned, shutdown::ShutdownWatch, telemetry::HoldTelemetry,
+    handle::HoldHandle, inbox::sleep_until, pending::PendingHold, request::Abandoned,
+    shutdown::ShutdownWatch, telemetry::HoldTelemetry,
 };
 use crate::{
-    client::admission::{BacklogEntry, QUICK_ANSWER},
+    client::admission::BacklogEntry,
     context::Context,
     error::HoldError,
+    observe::measurement::{Measurement, Meters},
 };
 use futures_util::future::{BoxFuture, Either};
 use leasehold_core::{
@@ -29,6 +30,9 @@ use std::{
     time::Duration,
 };
 use tokio::sync::oneshot;
+
+/// Even in a lasting overload, a try or a short wait stays in the backlog for this long.
+const MIN_STAY: Duration = Duration::from_millis(500);
 
 /// Resolves when the task of a hold has been spawned. It allocates only for a hold in the backlog.
 pub(super) type StartFuture =
@@ -59,6 +63,23 @@ struct BackloggedHold {
     shutdown: ShutdownWatch,
     limits: TimeLimits,
     is_exclusive: bool,
+    _count: BacklogCount,
+}
+
+/// Counts one caller in the gauge of the backlog until it is dropped.
+struct BacklogCount(Meters);
+
+impl BacklogCount {
+    fn new(ctx: &Context) -> Self {
+        ctx.meters.record(&Measurement::AdmissionBacklog { change: 1 });
+        Self(ctx.meters.clone())
+    }
+}
+
+impl Drop for BacklogCount {
+    fn drop(&mut self) {
+        self.0.record(&Measurement::AdmissionBacklog { change: -1 });
+    }
 }
 
 /// Why a caller has stopped waiting in the backlog.
@@ -77,11 +98,13 @@ impl BackloggedHold {
         let runtime_guard = ctx.internal_runtime.enter();
         let access = hold.demand.access;
         hold.telemetry = Some(HoldTelemetry::begin(&ctx, &hold.choice, access, &mut hold.options));
+        let count = BacklogCount::new(&ctx);
         drop(runtime_guard);
         // A shutdown must wait for a hold that was declared with `Lease::for_term`. The term may belong to
         // another node, so register the hold itself with this node.
         let shutdown_blocker = hold.owner.term.is_some().then(|| ctx.running_holds.subscribe());
         let limits = TimeLimits::of(&hold);
+        let lane = hold.options.lane;
         let queue = hold.joins_queue().then(|| hold.choice.roster.clone());
         let pending = Arc::new(Mutex::new(Some(hold)));
         let (handle_tx, handle_rx) = oneshot::channel();
@@ -99,8 +122,9 @@ impl BackloggedHold {
                 handle_tx.send(handle).is_ok()
             }
         });
-        let entry = ctx.store.admission().enqueue(&ctx.internal_runtime, queue, on_admission);
-        Self { entry, pending, handle_rx, ctx, shutdown, limits, is_exclusive: !access.is_shared() }
+        let entry = ctx.store.admission().enqueue(&ctx.internal_runtime, lane, queue, on_admission);
+        let is_exclusive = !access.is_shared();
+        Self { entry, pending, handle_rx, ctx, shutdown, limits, is_exclusive, _count: count }
     }
 
     /// Waits until the task of the hold is spawned. On a timeout or a shutdown, removes the hold from the
@@ -139,33 +163,20 @@ impl BackloggedHold {
         Err(abandoned.into_error(hold.choice.name).with_begun(false))
     }
 
-    /// Waits for admission in stages.
-    ///
-    /// The first stage ends at the caller's own deadline. Even a very short wait should get a free lease from
-    /// a slow store, so each further stage extends the wait to a longer minimum.
-    /// The minimums are the time of a quick answer, the shortest response timeout of any store, and that of
-    /// this store. After the first extension, an overload ends the wait.
+    /// Waits for admission until the caller's own deadline. A try or a short wait must survive a burst or a
+    /// slow store, so it stays until its lane is as old as the store's response timeout. More time would only
+    /// prolong a lasting overload.
     async fn wait_for_admission(&mut self) -> WaitOutcome {
-        for min_wait in [Duration::ZERO, QUICK_ANSWER, ANSWER_WITHIN, self.limits.min_response_timeout] {
-            if let Some(outcome) = self.wait_until(self.limits.deadline(min_wait)).await {
-                return outcome;
-            }
-            if min_wait.is_zero() {
-                if self.is_exclusive {
-                    // With its wait over, the caller will send its own request, so it must be admitted
-                    // separately from the others that queue for the lease.
-                    self.entry.leave_queue();
-                }
-            } else if self.ctx.store.admission().is_overloaded() {
-                // More time helps with a slow store or a burst, but would only prolong a lasting overload.
-                break;
-            } else if min_wait == ANSWER_WITHIN && self.limits.patience != Patience::Try {
-                // The caller is past its time limit, which may indicate overload. `try_once` has no such
-                // limit.
-                self.entry.on_overdue();
-            }
+        if let Some(outcome) = self.wait_until(self.limits.deadline(Duration::ZERO)).await {
+            return outcome;
         }
-        WaitOutcome::TimedOut
+        if self.is_exclusive {
+            // With its wait over, the caller will send its own request, so it must be admitted separately
+            // from the others that queue for the lease.
+            self.entry.leave_queue();
+        }
+        let stay = self.limits.min_response_timeout.saturating_sub(self.entry.lane_age).max(MIN_STAY);
+        self.wait_until(self.limits.deadline(stay)).await.unwrap_or(WaitOutcome::TimedOut)
     }
 
     /// Waits for admission or a shutdown. Returns `None` if the hold is still in the backlog at `deadline`.

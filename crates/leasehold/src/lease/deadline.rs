@@ -12,7 +12,7 @@ use leasehold_core::{Moment, campaign::Patience};
 use std::time::Duration;
 
 /// The lower bound of the store's response timeout, however short the caller's wait is.
-pub(super) const ANSWER_WITHIN: Duration = Duration::from_secs(2);
+const ANSWER_WITHIN: Duration = Duration::from_secs(2);
 /// Multiplies the response timeout of a `try_once`, once the store has answered at all. Such a call has no
 /// time limit of its own, and joining a shared lease may take many compare-and-swap attempts.
 const TRY_TIMEOUT_FACTOR: u32 = 2;

@@ -72,7 +72,11 @@ impl Actor for Root {
         let (watcher, _) = Actor::spawn_linked(None, Watcher, client.store.clone(), me.get_cell()).await?;
         let client_args = (client.clone(), watcher.clone());
         let (store_client, _) = Actor::spawn_linked(None, StoreClient, client_args, me.get_cell()).await?;
-        let messenger_args = MessengerArgs { store: client.store.clone(), replica: replica.clone() };
+        let messenger_args = MessengerArgs {
+            store: client.store.clone(),
+            store_client: store_client.clone(),
+            replica: replica.clone(),
+        };
         let (messenger, _) = Actor::spawn_linked(None, Messenger, messenger_args, me.get_cell()).await?;
         state.actors = Some(StoreActors { store_client, watcher, messenger });
         Ok(())

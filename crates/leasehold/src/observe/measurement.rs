@@ -370,6 +370,20 @@ pub enum Measurement<'a> {
         /// The time since the call began.
         took: Duration,
     },
+    /// A hold has entered or left the backlog, where it waits because the store does not keep up with its
+    /// node. The sum of all changes is the number of waiting holds.
+    #[non_exhaustive]
+    AdmissionBacklog {
+        /// 1 or -1.
+        change: i64,
+    },
+    /// The number of requests in flight below which a node admits new holds has changed. The sum of all
+    /// changes is that number, from the node's first acquire request until its end. At 0, the node only probes.
+    #[non_exhaustive]
+    AdmissionLimit {
+        /// The difference from the previous limit.
+        change: i64,
+    },
 }
 
 // These auto traits are part of the released API, but are not inferred, because an `Obstacle` can contain a

@@ -1,96 +1,133 @@
-//! Orders the callers that wait for admission while the store is saturated.
+//! Orders the callers that wait for a turn while the store is saturated.
 //!
-//! The order is normally FIFO. It switches to LIFO while callers are giving up, because the oldest caller
-//! would probably give up too before its answer arrives. Ordering by deadline is not possible, because the
-//! node cannot see a `timeout` that wraps a call.
+//! Callers that are alike share a [`Lane`], and the lanes are served in rotation, so that a batch does not
+//! block requests. Within a lane, the oldest caller goes first, unless others have given up at its age. It
+//! would then probably leave too before its answer arrives, so the newest goes first. Ordering by deadline is
+//! not possible, because the node cannot see a `timeout` that wraps a call.
+
+#[cfg(test)]
+mod tests;
 
 use leasehold_core::LeaseName;
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap},
     fmt,
+    ops::Bound::{Excluded, Unbounded},
     time::Duration,
 };
 use tokio::time::Instant;
 
-/// For how long the newest callers go first after one has given up.
-const NEWEST_FIRST_FOR: Duration = Duration::from_secs(1);
-/// One in this many admissions goes to the oldest caller, so that no overload starves a caller that keeps
-/// waiting (I19 in `docs/invariants.md`).
-const OLDEST_EVERY: u64 = 32;
+/// A caller goes first once it has waited this many times as long as any that has given up. So no overload
+/// starves a caller that keeps waiting (I19 in `docs/invariants.md`).
+const OUTWAITED_FACTOR: f64 = 1.1;
 
-/// Starts a caller's hold. Returns `false` if the hold is no longer wanted.
-pub(crate) type StartHold = Box<dyn FnOnce() -> bool + Send>;
+/// Starts a caller. Returns `false` if it is no longer wanted.
+pub(crate) type Start = Box<dyn FnOnce() -> bool + Send>;
 
-/// The callers that wait for admission. After it, those that want the same lease join that lease's *queue*,
-/// so they are admitted together.
+/// What the callers of one lane have in common.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Lane {
+    /// Repeated requests and the clean-up.
+    #[default]
+    Retries,
+    Holds {
+        priority: i32,
+        /// Waits that differ by less than a factor of two mostly have the same magnitude.
+        wait_magnitude: u32,
+    },
+}
+
+impl Lane {
+    pub(crate) const fn of_hold(priority: i32, wait: Duration) -> Self {
+        Self::Holds { priority, wait_magnitude: u64::BITS - wait.as_secs().leading_zeros() }
+    }
+}
+
+/// The callers that wait for a turn. After it, those that want the same lease join that lease's *queue*, so
+/// they are admitted together.
 #[derive(Debug, Default)]
 pub(super) struct Backlog {
-    /// The callers by id. Ids are sequential, so the oldest caller comes first.
-    callers: BTreeMap<u64, Caller>,
+    callers: HashMap<u64, Caller>,
+    /// The lanes that have callers.
+    lanes: BTreeMap<Lane, Line>,
+    last_served: Lane,
     /// The ids of the callers that will join each queue.
     by_queue: HashMap<LeaseName, BTreeSet<u64>>,
-    /// The id of the latest caller.
+    /// The id of the latest caller. Ids are sequential.
     last_id: u64,
-    /// Counts the calls of `take_next`, for [`OLDEST_EVERY`].
-    take_count: u64,
-    /// Until when the order is LIFO.
-    newest_first_until: Option<Instant>,
-    /// Since when the newest callers have gone first without a break.
-    newest_first_since: Option<Instant>,
+}
+
+/// The callers of one lane. It is forgotten when the last of them has gone.
+#[derive(Debug)]
+struct Line {
+    ids: BTreeSet<u64>,
+    since: Instant,
+    /// The longest time after which a caller has given up.
+    patience: Option<Duration>,
 }
 
 struct Caller {
+    lane: Lane,
+    since: Instant,
     /// The lease queue that the caller will join, or `None` if it sends a request of its own.
     queue: Option<LeaseName>,
-    start: StartHold,
+    start: Start,
 }
 
 impl fmt::Debug for Caller {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Caller").field("queue", &self.queue).finish_non_exhaustive()
+        f.debug_struct("Caller").field("lane", &self.lane).field("queue", &self.queue).finish_non_exhaustive()
     }
 }
 
 impl Backlog {
     pub(super) fn is_empty(&self) -> bool {
+        debug_assert_eq!(self.callers.is_empty(), self.lanes.is_empty(), "each caller has a lane");
         self.callers.is_empty()
     }
 
-    /// Returns whether callers have kept giving up for longer than [`NEWEST_FIRST_FOR`]. Callers that all
-    /// give up at one moment are only a burst.
-    pub(super) fn has_lasting_overload(&self, now: Instant) -> bool {
-        self.is_newest_first(now)
-            && self.newest_first_since.is_some_and(|since| now - since > NEWEST_FIRST_FOR)
-    }
-
-    fn is_newest_first(&self, now: Instant) -> bool {
-        self.newest_first_until.is_some_and(|until| now < until)
-    }
-
-    /// Adds a caller, and returns its id.
-    pub(super) fn push(&mut self, queue: Option<LeaseName>, start: StartHold) -> u64 {
+    /// Adds a caller. Returns its id, and for how long its lane has not been empty.
+    pub(super) fn push(
+        &mut self,
+        now: Instant,
+        lane: Lane,
+        queue: Option<LeaseName>,
+        start: Start,
+    ) -> (u64, Duration) {
         self.last_id += 1;
         if let Some(queue) = &queue {
             self.by_queue.entry(queue.clone()).or_default().insert(self.last_id);
         }
-        self.callers.insert(self.last_id, Caller { queue, start });
-        self.last_id
+        self.callers.insert(self.last_id, Caller { lane, since: now, queue, start });
+        let line =
+            self.lanes.entry(lane).or_insert(Line { ids: BTreeSet::new(), since: now, patience: None });
+        line.ids.insert(self.last_id);
+        (self.last_id, now - line.since)
     }
 
-    /// Removes a caller that gives up, and switches to LIFO order. Does nothing if it has been started.
-    pub(super) fn give_up(&mut self, id: u64, now: Instant) {
+    /// Removes a caller that gives up. Does nothing if it has been started.
+    pub(super) fn give_up(&mut self, now: Instant, id: u64) {
         self.leave_queue(id);
-        if self.callers.remove(&id).is_some() {
-            self.on_caller_gave_up(now);
+        if let Some(caller) = self.remove(id) {
+            self.on_caller_left(caller.lane, now - caller.since);
         }
     }
 
-    /// Switches to LIFO order for [`NEWEST_FIRST_FOR`], because a caller has given up or is about to.
-    pub(super) fn on_caller_gave_up(&mut self, now: Instant) {
-        if !self.is_newest_first(now) {
-            self.newest_first_since = Some(now);
+    /// Records that a caller has given up after `waited`, here or during its request.
+    pub(super) fn on_caller_left(&mut self, lane: Lane, waited: Duration) {
+        if let Some(line) = self.lanes.get_mut(&lane) {
+            line.patience = line.patience.max(Some(waited));
         }
-        self.newest_first_until = Some(now + NEWEST_FIRST_FOR);
+    }
+
+    fn remove(&mut self, id: u64) -> Option<Caller> {
+        let caller = self.callers.remove(&id)?;
+        let line = self.lanes.get_mut(&caller.lane)?;
+        line.ids.remove(&id);
+        if line.ids.is_empty() {
+            self.lanes.remove(&caller.lane);
+        }
+        Some(caller)
     }
 
     /// Separates a caller from the others of its queue, so that it is started alone.
@@ -104,16 +141,23 @@ impl Backlog {
         }
     }
 
+    /// Returns the id of the caller whose turn it is.
+    fn next_id(&mut self, now: Instant) -> Option<u64> {
+        let later_lanes = self.lanes.range((Excluded(self.last_served), Unbounded));
+        let (lane, line) = later_lanes.chain(&self.lanes).next()?;
+        self.last_served = *lane;
+        let oldest = line.ids.first()?;
+        let age = now - self.callers[oldest].since;
+        let may_leave = line.patience.is_some_and(|patience| age < patience.mul_f64(OUTWAITED_FACTOR));
+        if may_leave { line.ids.last().copied() } else { Some(*oldest) }
+    }
+
     /// Removes the next caller together with all others of its queue, oldest first, because the callers of
     /// one lease must be served in FIFO order.
-    pub(super) fn take_next(&mut self, now: Instant) -> Vec<StartHold> {
-        self.take_count += 1;
-        let is_newest_next = self.is_newest_first(now) && !self.take_count.is_multiple_of(OLDEST_EVERY);
-        let next =
-            if is_newest_next { self.callers.last_key_value() } else { self.callers.first_key_value() };
-        let Some((&id, caller)) = next else { return Vec::new() };
-        let same_queue = caller.queue.as_ref().and_then(|queue| self.by_queue.remove(queue));
+    pub(super) fn take_next(&mut self, now: Instant) -> Vec<Start> {
+        let Some(id) = self.next_id(now) else { return Vec::new() };
+        let same_queue = self.callers[&id].queue.as_ref().and_then(|queue| self.by_queue.remove(queue));
         let ids = same_queue.unwrap_or_else(|| BTreeSet::from([id]));
-        ids.iter().filter_map(|id| self.callers.remove(id)).map(|caller| caller.start).collect()
+        ids.into_iter().filter_map(|id| self.remove(id)).map(|caller| caller.start).collect()
     }
 }

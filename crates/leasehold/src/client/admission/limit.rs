@@ -1,8 +1,11 @@
 //! An adaptive limit on the requests in flight, above which new callers must wait.
 //!
 //! At a saturated store, the latency is proportional to the requests in flight. So the limit is scaled to
-//! keep the latency of acquire requests at a target, which is long enough for full batches. If even the
-//! lowest limit misses the target, the store is slow or far, and the target rises.
+//! keep the latency of acquire requests at a target, which is long enough for full batches. If even a
+//! low limit misses the target, the store is slow or far, and the target rises.
+//!
+//! A long latency can have several causes, so it never lowers the limit below [`LOW_LIMIT`]. A timeout can,
+//! down to a fraction of a request, because then nobody is served anyway. That lets a large fleet back off.
 
 #[cfg(test)]
 mod tests;
@@ -12,8 +15,15 @@ use tokio::time::Instant;
 
 /// The highest limit, which is also the initial one.
 pub(crate) const MAX_LIMIT: usize = 256;
-/// The lowest limit. Up to this many requests in flight count as *minimal concurrency*.
-const MIN_LIMIT: f64 = 4.0;
+/// A long latency alone does not lower the limit below this.
+const LOW_LIMIT: f64 = 4.0;
+/// The lowest limit after timeouts.
+const MIN_LIMIT: f64 = 0.25;
+/// The interval at which one caller is admitted even if the limit is reached. Otherwise hung requests could
+/// block all new holds although the store is healthy. A long latency or a limit below one prolongs it.
+const PROBE_INTERVAL: Duration = Duration::from_millis(500);
+/// This bounds how late a node notices the end of an outage.
+const MAX_PROBE_INTERVAL: Duration = Duration::from_secs(3);
 /// A limit of which less than half is used decays to this value, or to what [`IDLE_RATE`] requires if that is
 /// more. Otherwise a burst would flood the store before the first slow answer could lower the limit.
 const IDLE_LIMIT: f64 = 24.0;
@@ -24,20 +34,27 @@ const IDLE_RATE: f64 = 128.0;
 const IDLE_DECAY: f64 = 0.9;
 /// The moving average gives each new latency sample a weight of `1 / SMOOTHING`.
 const SMOOTHING: u32 = 4;
-/// The lowest latency target. Every target is this value times a power of two, so that the nodes of a
-/// saturated store arrive at the same target and do not outbid each other.
+/// The latency target, unless the store is slower or callers are less patient. Every target is this value
+/// times a power of two, so that the nodes of a saturated store arrive at the same target and do not outbid
+/// each other.
+const USUAL_TARGET: Duration = Duration::from_millis(400);
+/// The lowest target, for callers that leave before their answers arrive.
 const MIN_TARGET: Duration = Duration::from_millis(100);
-/// How long requests must miss the target at minimal concurrency before it is raised, as a multiple of the
-/// target. Other nodes need some round trips to lower their limits and drain their requests.
+/// How long requests must miss the target at a low limit before it is raised, as a multiple of the target.
+/// Other nodes need some round trips to lower their limits and drain their requests.
 const SLOW_AFTER_TARGETS: u32 = 5;
-/// The longest such delay. It also applies while requests that need no admission keep the count above the
-/// lowest limit.
-const CROWDED_AFTER: Duration = Duration::from_secs(5);
-/// How long a latency measured at minimal concurrency stays valid. It expires because other nodes' load may
+/// The longest such delay.
+const MAX_SLOW_AFTER: Duration = Duration::from_secs(5);
+/// How long a latency measured with few requests in flight stays valid. It expires because other nodes' load may
 /// have inflated it.
 const UNLOADED_LATENCY_MAX_AGE: Duration = Duration::from_secs(30);
 
-/// An acquire request that has ended.
+/// For about how long the usual rate of requests is remembered.
+const USUAL_RATE_MEMORY: Duration = Duration::from_secs(10);
+/// The room that is kept for the usual rate, as a multiple of it.
+const USUAL_RATE_MARGIN: f64 = 1.25;
+
+/// A request that has ended.
 #[derive(Clone, Copy)]
 pub(super) struct Sample {
     pub(super) latency: Duration,
@@ -48,6 +65,33 @@ pub(super) struct Sample {
     /// The requests still in flight when it ended.
     pub(super) in_flight_at_end: f64,
     pub(super) has_succeeded: bool,
+    /// Whether callers were waiting for a turn when it ended.
+    pub(super) has_backlog: bool,
+}
+
+/// The recent rate of acquire requests that have succeeded while nobody had to wait.
+#[derive(Debug, Default)]
+struct UsualRate {
+    requests: f64,
+    seconds: f64,
+    updated_at: Option<Instant>,
+}
+
+impl UsualRate {
+    fn per_second(&self) -> f64 {
+        self.requests / self.seconds.max(1.0)
+    }
+
+    /// Counts a request, or else only leaves out the time since the previous one.
+    fn update(&mut self, now: Instant, is_usual: bool) {
+        let elapsed = self.updated_at.replace(now).map_or(Duration::ZERO, |at| now - at);
+        if !is_usual {
+            return;
+        }
+        let kept = USUAL_RATE_MEMORY.div_duration_f64(USUAL_RATE_MEMORY + elapsed);
+        self.requests = self.requests * kept + 1.0;
+        self.seconds = self.seconds * kept + elapsed.as_secs_f64();
+    }
 }
 
 /// The limit on the requests in flight, with the latency measurements from which it is derived.
@@ -58,13 +102,14 @@ pub(super) struct ConcurrencyLimit {
     target: Duration,
     /// The moving average of the latency of successful requests. `None` before the first success.
     latency: Option<Duration>,
-    /// Since when requests have missed the target at minimal concurrency.
+    usual_rate: UsualRate,
+    /// When the latest of the successful requests was sent.
+    last_sent: Option<Instant>,
+    /// Since when requests have missed the target at a low limit.
     slow_since: Option<Instant>,
-    /// Since when requests have missed the target at the lowest limit, but above minimal concurrency.
-    crowded_since: Option<Instant>,
     /// The lowest latency since the target was last met or raised.
     quickest_miss: Duration,
-    /// The last latency at minimal concurrency, and when it was measured.
+    /// The last latency with few requests in flight, and when it was measured.
     unloaded: Option<(Duration, Instant)>,
 }
 
@@ -72,10 +117,11 @@ impl Default for ConcurrencyLimit {
     fn default() -> Self {
         Self {
             limit: MAX_LIMIT as f64,
-            target: MIN_TARGET,
+            target: USUAL_TARGET,
             latency: None,
+            usual_rate: UsualRate::default(),
+            last_sent: None,
             slow_since: None,
-            crowded_since: None,
             quickest_miss: Duration::MAX,
             unloaded: None,
         }
@@ -92,19 +138,67 @@ impl ConcurrencyLimit {
         self.latency.unwrap_or_default()
     }
 
-    /// Returns whether another request may be sent while `in_flight` are outstanding.
-    pub(super) fn allows(&self, in_flight: usize) -> bool {
-        (in_flight as f64) < self.limit
+    /// Returns whether another request may be sent while `in_flight` are outstanding, and none has ended for
+    /// the time `silence`.
+    pub(super) fn allows(&self, in_flight: usize, silence: Duration) -> bool {
+        // The answers are going to miss the target. Waiting for them would let a peak fill the store's queue.
+        let is_silent = self.latency.is_some() && silence > self.target;
+        let limit = if is_silent { self.limit.min(self.low_limit(self.target)) } else { self.limit };
+        in_flight as f64 + 1.0 <= limit
+    }
+
+    /// Returns the lowest limit while answers take `latency`. A node cannot tell a queue from a store that has
+    /// become slower, so its usual load passes, and only the excess waits.
+    fn low_limit(&self, latency: Duration) -> f64 {
+        LOW_LIMIT
+            .max(USUAL_RATE_MARGIN * self.usual_rate.per_second() * latency.max(self.target).as_secs_f64())
+    }
+
+    /// Returns how often a caller is admitted although the limit does not allow it.
+    pub(super) fn probe_interval(&self) -> Duration {
+        // At a store that answers slowly, a fixed rate of probes from many nodes could exceed its capacity.
+        let interval = PROBE_INTERVAL.max(self.latency() * 2);
+        interval.div_f64(self.limit.min(1.0)).min(MAX_PROBE_INTERVAL)
+    }
+
+    /// Raises a limit below one after any answer of the store, and returns whether it was below one.
+    pub(super) fn on_answer(&mut self) -> bool {
+        let is_fraction = self.limit < 1.0;
+        if is_fraction {
+            self.limit = (self.limit * 2.0).min(1.0);
+        }
+        is_fraction
     }
 
     /// Adapts the limit to a finished request. A failure counts only if it took longer than the target.
     pub(super) fn update(&mut self, now: Instant, sample: Sample) {
+        let sent = now - sample.latency;
+        // A queue delays all requests. So one that a much later request has overtaken has a cause of its own,
+        // such as a slow shard of the store.
+        if self.last_sent.is_some_and(|last| last - sent > sample.latency / 2) {
+            return;
+        }
         if sample.has_succeeded {
+            self.last_sent = self.last_sent.max(Some(sent));
             self.on_success(now, sample);
-        } else if sample.latency > self.target {
-            self.decrease(sample, sample.latency);
+        } else if sample.latency > self.target.min(USUAL_TARGET) {
+            self.on_timeout(sample);
         }
         self.limit = self.limit.clamp(MIN_LIMIT, MAX_LIMIT as f64);
+    }
+
+    /// Lowers the limit to [`LOW_LIMIT`], and below that halves it once for all requests that were in flight
+    /// together.
+    fn on_timeout(&mut self, sample: Sample) {
+        // The store may no longer have room for what was usual.
+        self.usual_rate.requests /= 2.0;
+        let half = sample.in_flight.min(sample.limit) / 2.0;
+        self.limit = self.limit.min(half).min(LOW_LIMIT);
+        // A target near the store's time limit would let the queue grow until requests fail again.
+        while self.target > USUAL_TARGET && self.target > sample.latency / 2 {
+            self.target /= 2;
+        }
+        self.forget_misses();
     }
 
     /// Adds a successful request to the latency estimates, and adapts the target to them. Returns the new
@@ -119,12 +213,12 @@ impl ConcurrencyLimit {
             }
         };
         self.latency = Some(average);
-        if sample.in_flight <= MIN_LIMIT {
+        if sample.in_flight <= LOW_LIMIT {
             self.unloaded = Some((sample.latency, now));
         }
         // Halve the target only if it then still exceeds twice the average.
-        if average < self.target / 4 {
-            self.lower_target();
+        if self.target > USUAL_TARGET && average < self.target / 4 {
+            self.target /= 2;
         }
         average
     }
@@ -132,6 +226,7 @@ impl ConcurrencyLimit {
     /// Adapts the limit to a successful request.
     fn on_success(&mut self, now: Instant, sample: Sample) {
         let average = self.record_latency(now, sample);
+        self.usual_rate.update(now, !sample.has_backlog);
         let is_half_used = sample.in_flight.max(sample.in_flight_at_end) * 2.0 >= self.limit;
         let idle_limit = IDLE_LIMIT.max(IDLE_RATE * average.as_secs_f64());
         // Take the lower value, so that the target counts as missed only if both the average and this sample
@@ -140,6 +235,10 @@ impl ConcurrencyLimit {
         if latency <= self.target {
             self.forget_misses();
             self.increase(sample, average.max(sample.latency));
+            if !is_half_used {
+                // The overload is over, for which impatient callers may have lowered the target.
+                self.target = self.target.max(USUAL_TARGET);
+            }
         } else {
             let is_target_out_of_reach = self.record_miss(now, sample);
             if is_target_out_of_reach {
@@ -153,33 +252,34 @@ impl ConcurrencyLimit {
         if !is_half_used && self.limit > idle_limit {
             self.limit = idle_limit.max(self.limit * IDLE_DECAY);
         }
-    }
-
-    /// Records a sample that missed the target. Returns whether the target must rise, because it has been
-    /// missed for too long: see [`SLOW_AFTER_TARGETS`] and [`CROWDED_AFTER`].
-    fn record_miss(&mut self, now: Instant, missed: Sample) -> bool {
-        self.quickest_miss = self.quickest_miss.min(missed.latency);
-        if missed.in_flight <= MIN_LIMIT {
-            let delay = CROWDED_AFTER.min(self.target * SLOW_AFTER_TARGETS);
-            now - *self.slow_since.get_or_insert(now) >= delay
-        } else {
-            missed.limit <= MIN_LIMIT && now - *self.crowded_since.get_or_insert(now) >= CROWDED_AFTER
+        let low_limit = self.low_limit(sample.latency);
+        if low_limit > LOW_LIMIT {
+            self.limit = self.limit.max(low_limit);
         }
     }
 
-    /// Handles callers that keep giving up before their answers arrive. Halves the target, unless a recent
-    /// sample shows that even the unloaded store would miss the halved target.
+    /// Records a sample that missed the target. Returns whether the target must rise, because it has been
+    /// missed for too long: see [`SLOW_AFTER_TARGETS`].
+    fn record_miss(&mut self, now: Instant, missed: Sample) -> bool {
+        self.quickest_miss = self.quickest_miss.min(missed.latency);
+        if missed.in_flight.min(missed.limit) > self.low_limit(missed.latency).ceil() {
+            // It may have waited behind this node's own requests.
+            self.slow_since = None;
+            return false;
+        }
+        now - *self.slow_since.get_or_insert(now) >= MAX_SLOW_AFTER.min(self.target * SLOW_AFTER_TARGETS)
+    }
+
+    /// Handles callers that keep giving up before their answers arrive. Halves the target and the usual rate,
+    /// unless a recent sample shows that even the unloaded store would miss the halved target.
     pub(super) fn on_waste(&mut self, now: Instant) {
         let may_meet_lower_target = self
             .unloaded
             .is_none_or(|(latency, at)| latency < self.target / 2 || now - at > UNLOADED_LATENCY_MAX_AGE);
         if may_meet_lower_target {
-            self.lower_target();
+            self.usual_rate.requests /= 2.0;
+            self.target = MIN_TARGET.max(self.target / 2);
         }
-    }
-
-    fn lower_target(&mut self) {
-        self.target = MIN_TARGET.max(self.target / 2);
     }
 
     /// Doubles the target until it reaches `at_least`, and forgets the misses of the old target.
@@ -192,7 +292,6 @@ impl ConcurrencyLimit {
 
     const fn forget_misses(&mut self) {
         self.slow_since = None;
-        self.crowded_since = None;
         self.quickest_miss = Duration::MAX;
     }
 
@@ -207,15 +306,14 @@ impl ConcurrencyLimit {
         };
     }
 
-    /// Lowers the limit, unless so few requests were in flight that they cannot have caused the latency.
+    /// Lowers the limit, but not below the [low limit](Self::low_limit).
     fn decrease(&mut self, sample: Sample, latency: Duration) {
-        if sample.in_flight > MIN_LIMIT {
-            self.limit = self.limit.min(self.limit_for_target(sample, latency));
-        }
+        self.limit =
+            self.limit.min(self.limit_for_target(sample, latency).max(self.low_limit(sample.latency)));
     }
 
     /// Returns the limit at which a saturated store would have met the target. For example, 40 requests in
-    /// flight, a latency of 200 ms and a target of 100 ms give a limit of 20.
+    /// flight, a latency of 800 ms and a target of 400 ms give a limit of 20.
     fn limit_for_target(&self, sample: Sample, latency: Duration) -> f64 {
         sample.in_flight.min(sample.limit) * self.target.div_duration_f64(latency)
     }

@@ -4,7 +4,7 @@
 //! entry's refresh is due after a quarter to a half of its ttl. Entries that are nearly due are refreshed
 //! early, in the same *batch*, so that one request can serve a thousand leases.
 
-use super::{MessengerMsg, Rank, withdrawal::Withdrawal};
+use super::{MessengerMsg, Rank};
 use crate::{
     client::{handle::StoreHandle, pauses::Pauses},
     support::{alarm::Alarm, reply::Callback},
@@ -31,6 +31,13 @@ const MAX_RETRY_DELAY: Duration = Duration::from_secs(30);
 /// The maximum jitter per second of the refresh interval. With an interval of 10 s, a refresh is due after 5
 /// to 10 s.
 const MAX_JITTER_PER_SECOND: Duration = Duration::from_millis(500);
+
+/// A pending removal of a roster entry.
+pub(super) struct Withdrawal {
+    pub(super) candidacy: Candidacy,
+    /// The ttl of the entry, after which retries are pointless.
+    pub(super) ttl: Duration,
+}
 
 /// This replica's candidacies, and when to announce each. The messenger sends the requests.
 pub(super) struct Candidacies {

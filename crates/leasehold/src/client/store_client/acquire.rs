@@ -5,7 +5,7 @@
 
 use super::{PendingRelease, Shared, release::ReleaseTask};
 use crate::{
-    client::admission::UnsentRequest,
+    client::admission::Permit,
     observe::{failure::Failure, measurement::Measurement, spans::Traces},
 };
 use futures_util::future::join;
@@ -24,8 +24,6 @@ const SLOW_GRANT: Duration = Duration::from_secs(3);
 pub(crate) struct AcquireCall {
     pub(crate) request: AcquireRequest,
     pub(crate) mode: AcquireMode,
-    /// Counts the request against the node's concurrency limit until its task starts.
-    pub(crate) unsent: UnsentRequest,
     /// The timeout of the request: the longest time for which a grant could be trusted.
     pub(crate) within: Duration,
 }
@@ -80,11 +78,10 @@ pub(crate) struct Acquired {
 /// free lease that was held before.
 pub(super) async fn run(
     shared: Arc<Shared>,
-    AcquireCall { mut request, mode, unsent, within }: AcquireCall,
+    AcquireCall { mut request, mode, within }: AcquireCall,
+    permit: Permit,
     done: impl FnOnce(Option<Acquired>),
 ) {
-    // From here on, the store handle does the counting for admission control.
-    drop(unsent);
     let span = match &mode {
         AcquireMode::Candidate { link } => shared.traces.acquire_for_election(&request, link),
         _ => shared.traces.acquire(&request),
@@ -98,11 +95,13 @@ pub(super) async fn run(
     }
     let task = AcquireTask { shared: &shared, request, within, span };
     match mode {
-        AcquireMode::Plain | AcquireMode::Candidate { .. } => done(task.send(Precondition::None).await),
-        AcquireMode::IfNew => done(task.send(Precondition::NeverHeld).await),
-        AcquireMode::Shared(mode) => done(Some(task.share(mode).await)),
+        AcquireMode::Plain | AcquireMode::Candidate { .. } => {
+            done(task.send(Precondition::None, permit).await)
+        }
+        AcquireMode::IfNew => done(task.send(Precondition::NeverHeld, permit).await),
+        AcquireMode::Shared(mode) => done(Some(task.share(mode, permit).await)),
         AcquireMode::After(release, reported_rx) => {
-            Box::pin(task.send_after(*release, reported_rx, done)).await;
+            Box::pin(task.send_after(*release, reported_rx, permit, done)).await;
         }
     }
 }
@@ -124,15 +123,15 @@ struct AcquireTask<'a> {
 
 impl AcquireTask<'_> {
     /// Sends an exclusive request. Returns `None` if the precondition is not met.
-    async fn send(self, precondition: Precondition) -> Option<Acquired> {
+    async fn send(self, precondition: Precondition, permit: Permit) -> Option<Acquired> {
         let store = &self.shared.store;
         let sent = self.shared.clock.now();
         let answer = {
             let call = pin!(async {
                 if precondition == Precondition::NeverHeld {
-                    store.acquire_new(&self.request, self.within).await
+                    store.acquire_new(&self.request, self.within, permit).await
                 } else {
-                    Some(store.acquire(&self.request, self.within).await)
+                    Some(store.acquire(&self.request, self.within, permit).await)
                 }
             });
             call.instrument(self.span.clone()).await
@@ -145,11 +144,15 @@ impl AcquireTask<'_> {
     }
 
     /// Sends a request for shared access.
-    async fn share(self, mode: ShareMode) -> Acquired {
+    async fn share(self, mode: ShareMode, permit: Permit) -> Acquired {
         self.span.record("shared", true);
         let sent = self.shared.clock.now();
-        let answer =
-            self.shared.store.share(&self.request, mode, self.within).instrument(self.span.clone()).await;
+        let answer = self
+            .shared
+            .store
+            .share(&self.request, mode, self.within, permit)
+            .instrument(self.span.clone())
+            .await;
         self.finish(sent, answer).await
     }
 
@@ -160,17 +163,22 @@ impl AcquireTask<'_> {
         self,
         release: PendingRelease,
         reported_rx: oneshot::Receiver<()>,
+        permit: Permit,
         done: impl FnOnce(Option<Acquired>),
     ) {
         let mut release = ReleaseTask::new(self.shared, release.into_request());
         let sent = self.shared.clock.now();
         let (release_answer, answer) = release.send_with(&self.request).instrument(self.span.clone()).await;
+        drop(permit);
         let acquire = async {
             let _ = reported_rx.await;
             done(match answer {
                 Some(answer) => Some(self.finish(sent, answer).await),
                 // The release went alone, so the acquire request is still to be sent.
-                None => self.send(Precondition::None).await,
+                None => {
+                    let permit = self.shared.store.admission().urgent_permit();
+                    self.send(Precondition::None, permit).await
+                }
             });
         };
         join(release.finish(release_answer), acquire).await;

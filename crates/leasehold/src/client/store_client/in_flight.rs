@@ -5,32 +5,35 @@
 
 use super::{
     AcquireCall, AcquireMode, Acquired, ReleaseRequest, Shared, StoreClientArgs, StoreClientMsg, acquire,
-    leftovers::Leftovers,
+    cleanup::{Cleanup, Leftover},
     release,
     renewals::{DueRenewal, Renewals, end_of_trust},
     settle::{self, MIN_TIMEOUT},
-    undo::{self, AttemptState},
     urgent::{self, RenewalAnswer, Urgent, UrgentSender},
 };
 use crate::{
-    client::{admission::MAX_LIMIT, calls::Calls, watcher::WatcherMsg},
+    client::{
+        admission::{Class, Lane},
+        calls::Calls,
+        watcher::WatcherMsg,
+    },
+    observe::measurement::Measurement,
     support::reply::Reply,
 };
 use leasehold_core::{
-    Acquire, AttemptId, LeaseName, LeaseRecord, Moment, ReplicaId, StoreError, StoreErrorKind, Verb,
+    Acquire, AttemptId, LeaseName, LeaseRecord, ReplicaId, StoreError, StoreErrorKind, Verb,
     driver::link::as_renewal, store::SharedRecord,
 };
 use ractor::ActorRef;
-use std::{
-    collections::{HashMap, VecDeque},
-    sync::Arc,
-    time::Duration,
-};
+use std::{collections::HashMap, sync::Arc, time::Duration};
 use tokio::sync::{mpsc::UnboundedReceiver, oneshot, watch};
 use tracing::Instrument;
 
 /// The largest number of renewals in one request.
 const MAX_BATCH: usize = 512;
+/// How long an undone request is given beyond twice the usual latency. Without an answer by then, the lease
+/// is read to learn whether the attempt was granted.
+const ANSWER_MARGIN: Duration = Duration::from_millis(250);
 
 /// The store client's requests in progress, and its schedule of renewals.
 pub(crate) struct InFlight {
@@ -41,11 +44,9 @@ pub(crate) struct InFlight {
     calls: Calls,
     /// The unanswered acquire requests, whether sent or queued.
     acquiring: HashMap<AttemptId, PendingAcquire>,
-    /// The acquire requests that wait because too many are in flight, each with the time at which it was
-    /// queued. A request that is no longer in `acquiring` has been undone.
-    unsent: VecDeque<(AcquireCall, Moment)>,
-    /// How many requests of `acquiring` have been sent.
-    sent_count: usize,
+    cleanup: Cleanup,
+    /// The limit of admission that the meters know, or `None` if there are no meters.
+    reported_limit: Option<i64>,
     renewals: Renewals,
     urgent_rx: UnboundedReceiver<Urgent>,
     urgent_tx: UrgentSender,
@@ -61,17 +62,20 @@ struct PendingAcquire {
     ttl: Duration,
     /// Whether an earlier request of the same attempt may have been granted.
     is_repeat: bool,
-    is_sent: bool,
+    /// Set if the request has had to wait for its permit. Dropping it ends that wait.
+    cancel_tx: Option<oneshot::Sender<()>>,
     recipient: AnswerRecipient,
 }
 
 /// Where the answer to an acquire request goes.
 enum AnswerRecipient {
     Caller(Reply<Option<Acquired>>),
-    /// The caller has left. Dropping the sender stops the task that looks in the store for a claim of this
-    /// attempt.
+    /// The caller has left.
     Undo {
-        _answer_tx: oneshot::Sender<()>,
+        /// Its lane, and how long it had waited.
+        caller: (Lane, Duration),
+        /// The search for the attempt's claim, which begins if the answer is late.
+        search: u64,
     },
 }
 
@@ -83,27 +87,29 @@ impl InFlight {
     ) -> Self {
         let (urgent_tx, urgent_rx) = urgent::channel(me.clone());
         let renewals = Renewals::new(urgent_tx.clone(), &args);
+        let short_timeout_store = args.store.with_min_limit(MIN_TIMEOUT);
         let shared = Shared {
-            short_timeout_store: args.store.with_min_limit(MIN_TIMEOUT),
+            client: me.clone(),
+            retry_store: short_timeout_store.for_retries(),
+            short_timeout_store,
             store: args.store,
             floors: args.floors,
             clock: args.clock,
             events: args.events,
             meters: args.meters,
             traces: args.traces,
-            leftover_claims: Leftovers::new(),
-            leftover_attempts: Leftovers::new(),
             worst_outcome: args.worst_outcome,
             is_closing: watch::Sender::new(false),
         };
+        let shared = Arc::new(shared);
         Self {
             me,
-            shared: Arc::new(shared),
+            cleanup: Cleanup::new(shared.clone()),
+            shared,
             watcher,
             calls: Calls::default(),
             acquiring: HashMap::new(),
-            unsent: VecDeque::new(),
-            sent_count: 0,
+            reported_limit: args.is_metered.then_some(0),
             renewals,
             urgent_rx,
             urgent_tx,
@@ -112,117 +118,137 @@ impl InFlight {
         }
     }
 
-    /// Sends an acquire request, or queues it if too many are in flight. Repetitions, the requests of
-    /// elections, and requests that carry a release are never queued.
-    pub(super) fn acquire(&mut self, call: AcquireCall, is_repeat: bool, done: Reply<Option<Acquired>>) {
-        let request = &call.request;
-        let recipient = AnswerRecipient::Caller(done);
-        let pending = PendingAcquire {
-            name: request.name.clone(),
-            ttl: request.ttl,
-            is_repeat,
-            is_sent: false,
-            recipient,
+    /// Sends an acquire request, as soon as it has its permit.
+    pub(super) fn acquire(
+        &mut self,
+        mut call: AcquireCall,
+        is_repeat: bool,
+        has_failed: bool,
+        done: Reply<Option<Acquired>>,
+    ) {
+        let class = match call.mode {
+            AcquireMode::After(..) => Class::Urgent,
+            AcquireMode::Candidate { .. } => Class::Ongoing,
+            _ if is_repeat || has_failed => Class::Retry,
+            _ => Class::Acquire,
         };
-        self.acquiring.insert(request.attempt, pending);
-
-        let skips_queue =
-            is_repeat || matches!(call.mode, AcquireMode::Candidate { .. } | AcquireMode::After(..));
-        if skips_queue || self.sent_count < MAX_LIMIT {
-            self.send_acquire(call);
-        } else {
-            self.unsent.push_back((call, self.shared.clock.now()));
-        }
-    }
-
-    fn send_acquire(&mut self, call: AcquireCall) {
         let attempt = call.request.attempt;
-        let Some(pending) = self.acquiring.get_mut(&attempt) else { return };
-        pending.is_sent = true;
-        self.sent_count += 1;
+        let mut pending = PendingAcquire {
+            name: call.request.name.clone(),
+            ttl: call.request.ttl,
+            is_repeat,
+            cancel_tx: None,
+            recipient: AnswerRecipient::Caller(done),
+        };
         let shared = self.shared.clone();
         let me = self.me.clone();
         let done = move |acquired| drop(me.cast(StoreClientMsg::AcquireDone { attempt, acquired }));
-        self.spawn(acquire::run(shared, call, done));
-    }
 
-    /// Sends the next queued acquire request. Time in the queue counts towards a request's timeout, and a
-    /// request with less than a quarter of it left is refused.
-    fn send_next_unsent(&mut self) {
-        while let Some((mut call, queued_at)) = self.unsent.pop_front() {
-            let attempt = call.request.attempt;
-            let waited = self.shared.clock.now().since(queued_at);
-            let within = call.within.min(self.shared.store.limit(Verb::Acquire));
-            let has_enough_time = waited < within - within / 4;
-            if has_enough_time && self.acquiring.contains_key(&attempt) {
-                call.within = within - waited;
-                return self.send_acquire(call);
-            }
-            // The request has timed out or was undone. Only in the first case does a caller still wait.
-            if let Some(PendingAcquire { name, recipient: AnswerRecipient::Caller(done), .. }) =
-                self.acquiring.remove(&attempt)
-            {
-                let error = StoreError::new(
-                    StoreErrorKind::TimedOut(waited),
-                    Verb::Acquire,
-                    self.shared.store.address(),
-                );
-                let answer = Acquire::Refused(error.on(&name).with_unknown(false));
-                done.send(Some(Acquired { sent: queued_at, answer, trace: call.request.trace }));
-            }
+        if let Some(permit) = shared.store.admission().try_permit(class) {
+            self.spawn(acquire::run(shared, call, permit, done));
+        } else {
+            let (cancel_tx, cancel_rx) = oneshot::channel();
+            pending.cancel_tx = Some(cancel_tx);
+            self.spawn(async move {
+                let store = &shared.store;
+                let queued_at = shared.clock.now();
+                let within = call.within.min(store.limit(Verb::Acquire));
+                let permit = tokio::select! {
+                    biased;
+                    _ = cancel_rx => Err(StoreError::new(StoreErrorKind::Closed, Verb::Acquire, store.address())),
+                    permit = store.permit(class, Verb::Acquire, within) => permit,
+                };
+                match permit {
+                    Ok((permit, time_left)) => {
+                        call.within = time_left;
+                        Box::pin(acquire::run(shared, call, permit, done)).await;
+                    }
+                    Err(error) => {
+                        let answer = Acquire::Refused(error.on(&call.request.name).with_unknown(false));
+                        done(Some(Acquired { sent: queued_at, answer, trace: call.request.trace }));
+                    }
+                }
+            });
         }
+        self.acquiring.insert(attempt, pending);
     }
 
-    /// Passes the answer of an acquire to its caller, or cleans up if the attempt was undone meanwhile.
-    ///
-    /// Also sends the next queued request, and tells admission control whether the caller was still waiting.
+    /// Passes the answer of an acquire to its caller, or cleans up if the attempt was undone meanwhile. Also
+    /// tells admission control whether the caller was still waiting.
     pub(super) fn on_acquire_done(&mut self, attempt: AttemptId, acquired: Option<Acquired>) {
-        self.sent_count -= 1;
-        // Each answer admits one queued request, so that requests which skip the queue cannot starve it.
-        self.send_next_unsent();
         let Some(PendingAcquire { name, ttl, is_repeat, recipient, .. }) = self.acquiring.remove(&attempt)
         else {
             return;
         };
-        self.shared.store.admission().on_acquire_done(matches!(recipient, AnswerRecipient::Undo { .. }));
-        if let AnswerRecipient::Caller(done) = recipient {
-            return done.send(acquired);
+        if self.reported_limit.is_some() {
+            self.report_limit(self.shared.store.admission().limit());
         }
-
-        // The attempt was undone while in flight. Clean up if it may have left a claim in the store.
-        let state = match acquired.map(|acquired| acquired.answer) {
-            Some(Acquire::Granted(granted)) => AttemptState::Granted(granted.claim),
-            Some(Acquire::Unknown(_)) => AttemptState::Unknown,
-            // This request won nothing, but an earlier one of the same attempt may have been granted.
-            _ if is_repeat => AttemptState::Unknown,
-            Some(Acquire::Held(_) | Acquire::Refused(_)) | None => return,
+        let admission = self.shared.store.admission();
+        let search = match recipient {
+            AnswerRecipient::Caller(done) => {
+                admission.on_acquire_done(None);
+                return done.send(acquired);
+            }
+            AnswerRecipient::Undo { caller, search } => {
+                admission.on_acquire_done(Some(caller));
+                search
+            }
         };
-        self.start_undo(name, attempt, ttl, state);
+
+        let may_have_claim = match acquired.map(|acquired| acquired.answer) {
+            Some(Acquire::Granted(granted)) => {
+                let shared = self.shared.clone();
+                self.spawn(async move { settle::undo_grant(&shared, &granted.claim, ttl).await });
+                false
+            }
+            Some(Acquire::Unknown(_)) => true,
+            // This request won nothing, but an earlier one of the same attempt may have been granted.
+            Some(Acquire::Held(_) | Acquire::Refused(_)) | None => is_repeat,
+        };
+        self.update_cleanup(|cleanup| {
+            cleanup.cancel(search);
+            if may_have_claim {
+                cleanup.add(Leftover::unknown_attempt(name, attempt, ttl));
+            }
+        });
     }
 
-    /// Undoes an attempt: drops its request if that is unsent, and otherwise releases any claim in the
-    /// background.
-    pub(super) fn undo(&mut self, name: LeaseName, attempt: AttemptId, ttl: Duration) {
-        let state = match self.acquiring.get_mut(&attempt) {
-            Some(pending) if pending.is_sent => {
-                let (answer_tx, answer_rx) = oneshot::channel();
-                pending.recipient = AnswerRecipient::Undo { _answer_tx: answer_tx };
-                AttemptState::Unanswered(answer_rx)
-            }
-            Some(_) => {
-                // The request was never sent, so it has left nothing in the store.
-                self.acquiring.remove(&attempt);
-                return;
+    /// Undoes an attempt: drops its request if that is unsent, and releases any claim in the background.
+    pub(super) fn undo(
+        &mut self,
+        name: LeaseName,
+        attempt: AttemptId,
+        ttl: Duration,
+        caller: (Lane, Duration),
+    ) {
+        match self.acquiring.get_mut(&attempt) {
+            Some(pending) => {
+                let delay = ANSWER_MARGIN + self.shared.store.admission().latency() * 2;
+                let search = self.cleanup.add_after(delay, Leftover::answered_attempt(name, attempt, ttl));
+                pending.recipient = AnswerRecipient::Undo { caller, search };
+                pending.cancel_tx = None;
             }
             // The request has already ended, so only the store can tell whether it has left a claim.
-            None => AttemptState::Unknown,
-        };
-        self.start_undo(name, attempt, ttl, state);
+            None => self.cleanup.add(Leftover::unknown_attempt(name, attempt, ttl)),
+        }
+        self.update_cleanup(|_| {});
     }
 
-    fn start_undo(&mut self, name: LeaseName, attempt: AttemptId, ttl: Duration, state: AttemptState) {
-        let shared = self.shared.clone();
-        self.spawn(async move { undo::run(&shared, &name, attempt, ttl, state).await });
+    /// Applies `update` to the clean-up, and starts the tries that are due.
+    pub(super) fn update_cleanup(&mut self, update: impl FnOnce(&mut Cleanup)) {
+        update(&mut self.cleanup);
+        self.cleanup.advance(&mut self.calls);
+        if !self.close_replies.is_empty() {
+            self.reply_if_closed();
+        }
+    }
+
+    fn report_limit(&mut self, limit: usize) {
+        let Some(reported) = &mut self.reported_limit else { return };
+        let change = limit as i64 - std::mem::replace(reported, limit as i64);
+        if change != 0 {
+            self.shared.meters.record(&Measurement::AdmissionLimit { change });
+        }
     }
 
     /// Handles the renewal timer and the answers to renewals, which take priority over the mailbox. Sends the
@@ -287,8 +313,8 @@ impl InFlight {
     /// of a term of `lease`.
     pub(super) fn on_outranked(&mut self, lease: LeaseName, replica: ReplicaId) {
         let Some(floor) = self.shared.floors.get(&lease) else { return };
-        let store = self.shared.short_timeout_store.clone();
-        self.spawn(async move { settle::raise_counter(&store, lease, replica, floor).await });
+        let shared = self.shared.clone();
+        self.spawn(async move { settle::raise_counter(&shared, lease, replica, floor).await });
     }
 
     /// Reads a lease. If such a read is already in flight, shares its answer and its timeout instead.
@@ -331,7 +357,7 @@ impl InFlight {
     }
 
     fn spawn(&mut self, call: impl Future<Output = ()> + Send + 'static) {
-        // Tasks are not limited here. Their requests have timeouts, and `acquire` limits new attempts.
+        // Tasks are not limited here. Their requests have timeouts, and admission limits new attempts.
         self.calls.start(call);
     }
 
@@ -346,7 +372,7 @@ impl InFlight {
         self.send_renewals();
         let me = self.me.clone();
         let is_drained = self.calls.drain(move || drop(me.cast(StoreClientMsg::Drained)));
-        if is_drained {
+        if is_drained && self.cleanup.is_settled() {
             // An acquire is left only if its task has panicked.
             let is_settled = self.acquiring.is_empty();
             for done in self.close_replies.drain(..) {
@@ -358,12 +384,14 @@ impl InFlight {
     pub(super) fn close(&mut self, done: Reply<bool>) {
         self.close_replies.push(done);
         self.shared.is_closing.send_replace(true);
-        self.reply_if_closed();
+        self.update_cleanup(Cleanup::close);
     }
 
     /// Aborts all tasks, and stops the renewal timer.
     pub(super) fn abort(&mut self) {
         self.calls.abort();
         self.renewals.alarm.clear();
+        self.cleanup.stop_timers();
+        self.report_limit(0);
     }
 }

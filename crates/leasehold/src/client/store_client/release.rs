@@ -2,16 +2,10 @@
 //!
 //! A release ends a *claim*, the store's record that this replica holds a lease.
 
-use super::{
-    Shared, StoreClientMsg,
-    overdue::{OverdueOutcome, OverdueRelease},
-    settle,
-};
-use crate::{
-    client::handle::StoreHandle, observe::failure::Failure, stopped::Stopped, support::reply::Reply,
-};
+use super::{Shared, StoreClientMsg, cleanup::Leftover, settle};
+use crate::{client::handle::StoreHandle, observe::failure::Failure, support::reply::Reply};
 use leasehold_core::{
-    Acquire, AcquireRequest, Claim, Fence, Release, ReleaseOptions, Retry, StoreError, StoreErrorKind, Verb,
+    Acquire, AcquireRequest, Claim, Fence, Release, ReleaseOptions, StoreError, StoreErrorKind, Verb,
 };
 use ractor::ActorRef;
 use std::{pin::pin, sync::Arc, time::Duration};
@@ -115,14 +109,8 @@ impl<'a> ReleaseTask<'a> {
         let ReleaseRequest { claim, options, within, .. } = &self.request;
         let time_left = within.saturating_sub(self.started_at.elapsed());
         // The future is large, so it is pinned and not copied into its wrapper.
-        let release = pin!(settle::release(
-            &self.shared.short_timeout_store,
-            claim,
-            options,
-            self.floor,
-            time_left,
-            earlier_error
-        ));
+        let release =
+            pin!(settle::release(self.shared, claim, options, self.floor, time_left, earlier_error));
         release.instrument(self.span.clone()).await
     }
 
@@ -144,11 +132,8 @@ impl<'a> ReleaseTask<'a> {
         }
     }
 
-    /// Answers the holder. Then retries the release if it is unconfirmed, and raises the store's counter to
-    /// `floor` once the claim is known to be over.
-    ///
-    /// If the release is still unconfirmed when the ttl ends or the retries are given up, the node's shutdown
-    /// will report it. After a transient error, retries then continue at a lower rate.
+    /// Answers the holder. Then leaves an unconfirmed release to the clean-up, or else raises the store's
+    /// counter to `floor`.
     pub(super) async fn finish(self, answer: Release) {
         let Self { shared, request, started_at, floor, span } = self;
         let ReleaseRequest { claim, options, ttl, done, .. } = request;
@@ -160,31 +145,18 @@ impl<'a> ReleaseTask<'a> {
         if let Some(error) = &failure {
             Failure::of_store(error).record(&span);
         }
-        // Dropped now, because a span is exported when it ends, and the retries below may take up to a ttl.
         drop(span);
-        done.send(answer);
 
-        // The rare steps are boxed, because a task reserves memory for its largest future.
-        let store = &shared.short_timeout_store;
         if let Some(error) = failure {
-            let mut overdue =
-                OverdueRelease { claim: claim.clone(), options, floor, error, until: started_at + ttl };
-            let outcome =
-                Box::pin(overdue.settle(store, &shared.events, shared.is_closing.subscribe())).await;
-            if outcome != OverdueOutcome::Over {
-                // Make the node's shutdown report the unconfirmed release.
-                shared.worst_outcome.add(Stopped::Unconfirmed);
-                if overdue.error.retry() == Retry::Soon {
-                    let release = || overdue.retry_after_ttl(store);
-                    Box::pin(shared.leftover_claims.repeat(store, shared.is_closing.subscribe(), release))
-                        .await;
-                }
-                return;
-            }
+            // This comes first, so that a shutdown which follows the answer finds the release.
+            shared.clean_up(Leftover::release(claim, options, floor, error, started_at + ttl));
+            return done.send(answer);
         }
-        // If the claim was already over, its release has not raised the counter.
+        done.send(answer);
+        // If the claim was already over, its release has not raised the counter. The rare step is boxed,
+        // because a task reserves memory for its largest future.
         if let Some(floor) = floor {
-            Box::pin(settle::raise_counter(store, claim.name.clone(), claim.replica.clone(), floor)).await;
+            Box::pin(settle::raise_counter(shared, claim.name, claim.replica, floor)).await;
         }
     }
 }

@@ -1,23 +1,22 @@
-//! Determines the outcome of acquires and releases whose answers were lost, and cleans up after them. Also
+//! The requests that determine the outcome of acquires and releases whose answers were lost. Also
 //! retries a release while its holder waits, and raises a fencing counter that has fallen behind.
 //!
 //! A *claim* is the store's record that a replica holds a lease. It carries the id of the *attempt* that
 //! acquired it, so reading the lease shows whether that attempt was granted. The holders of a shared lease
 //! (*sharers*) instead have entries called *seats*, which a plain read does not show.
 
-#[cfg(test)]
-mod tests;
-
-use crate::{client::handle::StoreHandle, observe::telemetry, support::seed};
+use super::{Shared, cleanup::Leftover};
+use crate::{
+    client::{admission::Class, handle::StoreHandle},
+    observe::telemetry,
+    support::seed,
+};
 use leasehold_core::{
     Acquire, AcquireRequest, AttemptId, Claim, Fence, LeaseName, LeaseRecord, LeaseState, NotHolder,
     Predecessor, Release, ReleaseOptions, ReplicaId, Retry, StoreError, TraceContext, Verb, backoff::Backoff,
 };
 use std::time::Duration;
-use tokio::{
-    sync::watch,
-    time::{Instant, sleep, sleep_until, timeout, timeout_at},
-};
+use tokio::time::{Instant, sleep, timeout};
 
 /// The minimum timeout of one request. It is short, because failed requests are retried.
 pub(super) const MIN_TIMEOUT: Duration = Duration::from_secs(2);
@@ -27,68 +26,6 @@ const MAX_RETRY_PERIOD: Duration = Duration::from_secs(5);
 const INITIAL_BACKOFF: Duration = Duration::from_millis(20);
 /// The longest delay between retries.
 const MAX_BACKOFF: Duration = Duration::from_secs(1);
-
-/// How long to look for a missing claim. Its request may still be on the network, or in a store that waits
-/// for its disk.
-const SEARCH_PERIOD: Duration = MIN_TIMEOUT;
-/// Replaces [`SEARCH_PERIOD`] while the store client is closing.
-const CLOSING_SEARCH_PERIOD: Duration = Duration::from_millis(250);
-
-/// What a missing claim proves about its attempt.
-pub(super) enum Absence {
-    /// One read without the claim ends the search. That is reliable if the request was answered.
-    Conclusive,
-    /// The answer was lost, so the claim must stay missing for a while. That time is shorter once the channel
-    /// signals that the store client is closing.
-    Inconclusive(watch::Receiver<bool>),
-}
-
-/// Releases any claim that a cancelled attempt has left in the store.
-///
-/// Polls the lease, and returns `true` once the claim is over, or is missing as `absence` requires. Returns
-/// `false` if neither is confirmed within `ttl`, by which time any claim should have expired.
-pub(super) async fn undo(
-    store: &StoreHandle,
-    name: &LeaseName,
-    attempt: AttemptId,
-    ttl: Duration,
-    mut absence: Absence,
-) -> bool {
-    let started_at = Instant::now();
-    let deadline = started_at + ttl;
-    let mut backoff = new_backoff(attempt);
-    loop {
-        let read_started_at = Instant::now();
-        let Ok(result) = timeout_at(deadline, find_and_release(store, name, attempt)).await else {
-            return false;
-        };
-        let retry_at = Instant::now() + backoff.next_delay();
-        match (result, &mut absence) {
-            (SearchResult::Released, _) | (SearchResult::Absent, Absence::Conclusive) => return true,
-            // An immediate error beats `timeout_at` even past the deadline, so the deadline is checked here
-            // too.
-            (SearchResult::Unknown(_), _) if read_started_at >= deadline => return false,
-            (SearchResult::Unknown(_), _) => sleep_until(retry_at.min(deadline)).await,
-            (SearchResult::Absent, Absence::Inconclusive(closing)) => {
-                // A missing claim may still appear, so only a read that began after the search period is
-                // conclusive.
-                let search_period = if *closing.borrow() { CLOSING_SEARCH_PERIOD } else { SEARCH_PERIOD };
-                let search_until = started_at + ttl.min(search_period);
-                if read_started_at >= search_until {
-                    return true;
-                }
-                if !*closing.borrow() {
-                    tokio::select! {
-                        () = sleep_until(retry_at.min(search_until)) => continue,
-                        _ = closing.wait_for(|closing| *closing) => {}
-                    }
-                }
-                // The store client is closing, so the shorter search period applies.
-                sleep_until(retry_at.min(started_at + ttl.min(CLOSING_SEARCH_PERIOD))).await;
-            }
-        }
-    }
-}
 
 /// The result of searching the store once for the claim of an attempt.
 pub(super) enum SearchResult {
@@ -100,8 +37,9 @@ pub(super) enum SearchResult {
     Unknown(Retry),
 }
 
-/// Reads the lease, and releases its claim if that belongs to `attempt`.
+/// Reads the lease through `store`, and releases its claim if that belongs to `attempt`.
 pub(super) async fn find_and_release(
+    shared: &Shared,
     store: &StoreHandle,
     name: &LeaseName,
     attempt: AttemptId,
@@ -118,11 +56,18 @@ pub(super) async fn find_and_release(
     let Some(claim) = record.claim().filter(may_belong_to_attempt) else {
         return SearchResult::Absent;
     };
-    release_unused(store, &Claim { attempt, ..claim.clone() }).await
+    release_unused(&shared.short_timeout_store, &Claim { attempt, ..claim.clone() }).await
+}
+
+/// Releases a grant whose caller has left. If that fails, the clean-up goes on.
+pub(super) async fn undo_grant(shared: &Shared, claim: &Claim, ttl: Duration) {
+    if let SearchResult::Unknown(_) = release_unused(&shared.short_timeout_store, claim).await {
+        shared.clean_up(Leftover::answered_attempt(claim.name.clone(), claim.attempt, ttl));
+    }
 }
 
 /// Releases a claim under which no work has run.
-pub(super) async fn release_unused(store: &StoreHandle, claim: &Claim) -> SearchResult {
+async fn release_unused(store: &StoreHandle, claim: &Claim) -> SearchResult {
     let options = ReleaseOptions { unused: true, ..ReleaseOptions::default() };
     match store.release(claim, &options, None, Duration::MAX).await {
         // The attempt has no seat. An exclusive claim, in contrast, is known to have existed.
@@ -135,7 +80,8 @@ pub(super) async fn release_unused(store: &StoreHandle, claim: &Claim) -> Search
 /// Raises the fencing counter of a vacant lease to `floor`, by acquiring and releasing it. This is for a
 /// claim whose token a resource has refused as too low, and whose own release could not raise the counter. A
 /// held lease is left alone: the resource will refuse its holder too, which then does the same.
-pub(super) async fn raise_counter(store: &StoreHandle, name: LeaseName, replica: ReplicaId, floor: Fence) {
+pub(super) async fn raise_counter(shared: &Shared, name: LeaseName, replica: ReplicaId, floor: Fence) {
+    let store = &shared.short_timeout_store;
     let ttl = store.limit(Verb::Acquire).clamp(store.capabilities().min_ttl, store.capabilities().max_ttl);
     let attempt = AttemptId::random();
     let trace = TraceContext::NONE;
@@ -145,10 +91,11 @@ pub(super) async fn raise_counter(store: &StoreHandle, name: LeaseName, replica:
         let request_floor = Fence::new(floor.get() - 1).ok();
         let request =
             AcquireRequest { name, replica, attempt, ttl, floor: request_floor, crash_witness: false, trace };
-        let answer = store.acquire(&request, ttl).await;
-        if matches!(answer, Acquire::Granted(_) | Acquire::Unknown(_)) {
-            // If the request takes effect only after this search, its claim is left to expire.
-            undo(store, &request.name, attempt, ttl, Absence::Conclusive).await;
+        let Ok((permit, within)) = store.permit(Class::Ongoing, Verb::Acquire, ttl).await else { return };
+        match store.acquire(&request, within, permit).await {
+            Acquire::Granted(granted) => undo_grant(shared, &granted.claim, ttl).await,
+            Acquire::Unknown(_) => shared.clean_up(Leftover::unknown_attempt(request.name, attempt, ttl)),
+            Acquire::Held(_) | Acquire::Refused(_) => {}
         }
     }
 }
@@ -157,7 +104,7 @@ pub(super) async fn raise_counter(store: &StoreHandle, name: LeaseName, replica:
 /// unknown outcome or a transient refusal is retried for up to `within`, capped at [`MAX_RETRY_PERIOD`].
 /// `earlier_error` is the error of an earlier request that may have released the claim.
 pub(super) async fn release(
-    store: &StoreHandle,
+    shared: &Shared,
     claim: &Claim,
     options: &ReleaseOptions,
     floor: Option<Fence>,
@@ -166,10 +113,12 @@ pub(super) async fn release(
 ) -> Release {
     let deadline = Instant::now() + within;
     let retry_until = Instant::now() + within.min(MAX_RETRY_PERIOD);
-    let mut backoff = new_backoff(claim.attempt);
+    let mut backoff = Backoff::new(INITIAL_BACKOFF, MAX_BACKOFF, seed::of(claim.attempt));
+    let store = &shared.short_timeout_store;
     loop {
         let time_left = deadline.saturating_duration_since(Instant::now());
-        let error = match store.release(claim, options, floor, time_left).await {
+        let sender = if earlier_error.is_some() { shared.store_for_retry() } else { store };
+        let error = match sender.release(claim, options, floor, time_left).await {
             Release::NotHolder(answer) => match earlier_error {
                 None => return Release::NotHolder(answer),
                 // An earlier request, whose answer was lost, may have released the claim.
@@ -223,8 +172,4 @@ pub(super) async fn resolve_lost_release(
         predecessor if predecessor.fence() == Some(claim.fence) => Release::NotHolder(answer),
         _ => Release::Unknown(error),
     }
-}
-
-fn new_backoff(attempt: AttemptId) -> Backoff {
-    Backoff::new(INITIAL_BACKOFF, MAX_BACKOFF, seed::of(attempt))
 }

@@ -57,7 +57,7 @@ impl Fleet {
     /// The nodes take turns, as if their callers arrived at the same rate.
     fn next_to_admit(&self) -> Option<usize> {
         (0..self.limits.len())
-            .filter(|node| self.limits[*node].allows(self.in_flight[*node]))
+            .filter(|node| self.limits[*node].allows(self.in_flight[*node], Duration::ZERO))
             .min_by_key(|node| self.in_flight[*node])
     }
 
@@ -80,6 +80,7 @@ impl Fleet {
                     limit,
                     in_flight_at_end: self.in_flight[node] as f64,
                     has_succeeded: true,
+                    has_backlog: true,
                 };
                 self.limits[node].update(now, sample);
                 highest_target = highest_target.max(self.limits[node].target);
@@ -90,15 +91,15 @@ impl Fleet {
     }
 }
 
-/// With four acquires of each node in flight, these stores answer within 120 ms. So a target of 200 ms is
+/// With four acquires of each node in flight, these stores answer within 480 ms. So a target of 800 ms is
 /// enough.
 #[test]
 fn nodes_at_a_saturated_store_do_not_outbid_each_other() {
-    for (nodes, service_micros, names_per_hold) in [(3, 5_000, 1), (3, 5_000, 2), (30, 500, 1)] {
+    for (nodes, service_micros, names_per_hold) in [(3, 20_000, 1), (3, 20_000, 2), (30, 2_000, 1)] {
         for seed in 0..10 {
             let mut fleet = Fleet::new(seed, nodes, Duration::from_micros(service_micros), names_per_hold);
-            let target = fleet.run(Duration::from_secs(30));
-            assert!(target <= MIN_TARGET * 2, "{nodes} nodes, seed {seed}: {target:?}");
+            let target = fleet.run(Duration::from_secs(120));
+            assert!(target <= USUAL_TARGET * 2, "{nodes} nodes, seed {seed}: {target:?}");
         }
     }
 }

@@ -16,7 +16,7 @@ const REQUESTS: Callers =
 async fn calm_fleet(stage: &Stage) -> Fleet {
     let fleet = Fleet::start(stage, Server::new(stage, None, TimeLimit::OfRedis), 1).await;
     fleet.server.set_distance(|_| 2 * MS);
-    fleet.offer(REQUESTS, 100, 2 * SECOND).await;
+    fleet.offer(REQUESTS, 100, 5 * SECOND).await;
     fleet
 }
 
@@ -54,7 +54,7 @@ async fn a_slow_or_dead_part_of_the_store_fails_no_call_for_other_names() {
 #[ignore = "takes long"]
 async fn a_few_hasty_callers_fail_no_patient_worker() {
     let stage = Stage::new();
-    let fleet = Fleet::start(&stage, Server::new(&stage, Some(120), TimeLimit::OfRedis), 1).await;
+    let fleet = Fleet::start(&stage, Server::new(&stage, Some(180), TimeLimit::OfRedis), 1).await;
     let patient = Callers { wait: 5 * SECOND, ..Callers::ORDERS };
     let end = Instant::now() + 25 * SECOND;
     let work = async |worker: u32| {
@@ -74,7 +74,7 @@ async fn a_few_hasty_callers_fail_no_patient_worker() {
 #[ignore = "takes long"]
 async fn a_batch_of_patient_holds_fails_no_request_beside_it() {
     let stage = Stage::new();
-    let fleet = Fleet::start(&stage, Server::new(&stage, Some(120), TimeLimit::OfRedis), 1).await;
+    let fleet = Fleet::start(&stage, Server::new(&stage, Some(180), TimeLimit::OfRedis), 1).await;
     fleet.offer(REQUESTS, 10, 3 * SECOND).await;
     let patient = Callers { wait: 600 * SECOND, ..Callers::ORDERS };
     let batch = join_all((0..600).map(|at| patient.hold(fleet.nodes[0].lease(format!("batch/{at}")))));

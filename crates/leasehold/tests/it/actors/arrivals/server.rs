@@ -47,7 +47,7 @@ impl std::fmt::Debug for Server {
 }
 
 impl Server {
-    /// Serves one request at a time. A hold of a new name takes two. Without a capacity, none waits.
+    /// Serves one request at a time. A hold of a new name takes three. Without a capacity, none waits.
     pub(super) fn new(stage: &Stage, requests_a_second: Option<u32>, time_limit: TimeLimit) -> Self {
         let cost = requests_a_second.map_or(Duration::ZERO, |rate| Duration::from_secs(1) / rate);
         Self {

@@ -1,0 +1,252 @@
+//! Decides which request of a node may go next. It does no I/O, and reads no clock.
+//!
+//! Work that has begun only needs room below a fixed bound. New holds and retries need a *turn*: room below
+//! the adaptive [`ConcurrencyLimit`], or else an occasional probe. They wait for it in the [`Backlog`].
+
+#[cfg(test)]
+mod tests;
+
+use super::{
+    backlog::{Backlog, Lane, Start},
+    limit::{ConcurrencyLimit, MAX_LIMIT, Sample},
+};
+use leasehold_core::backoff::Backoff;
+use std::{collections::VecDeque, time::Duration};
+use tokio::{sync::oneshot, time::Instant};
+
+/// The most requests in flight. Further ones wait here, and not in the store's queue ahead of renewals. It
+/// exceeds [`MAX_LIMIT`], to leave room for elections and groups beside many holds.
+const MAX_IN_FLIGHT: usize = MAX_LIMIT + 32;
+/// For this long, an admitted caller counts as a request in flight, so that a burst is not admitted at once.
+/// The reservation expires because a hold may never make a request.
+const RESERVATION_TIMEOUT: Duration = Duration::from_millis(20);
+/// An answer is *wasted* if it arrives after its caller has given up. It adds this much to
+/// `State::waste_score`, and any other answer subtracts one.
+const WASTED_ANSWER_PENALTY: u32 = 4;
+/// The score at which the limit is asked to lower its latency target, if there is a backlog.
+const MAX_WASTE_SCORE: u32 = 32;
+
+/// What a request waits for, in the order of precedence. Renewals, first releases and the opening of watches
+/// wait for nothing, and are not counted.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(in crate::client) enum Class {
+    /// An acquire request that carries a release. It is counted, but never waits.
+    Urgent,
+    /// The requests of elections and groups, reads and roster entries. They wait for [`MAX_IN_FLIGHT`].
+    Ongoing,
+    /// The acquire request of a hold that has begun. It waits for [`MAX_LIMIT`].
+    Acquire,
+    /// A request that repeats a failed one, or cleans up after it. It waits for a turn, because otherwise each
+    /// timeout would add load to a store that is late already.
+    Retry,
+}
+
+/// The state of the node when a request was sent.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Sent {
+    at: Instant,
+    /// The requests in flight, including this one.
+    in_flight: usize,
+    limit: f64,
+}
+
+/// What the task that serves the backlog does next.
+pub(super) enum Step {
+    /// Starts these callers, and then calls [`State::on_admission`].
+    Start(Vec<Start>),
+    WaitUntil(Instant),
+    Exit,
+}
+
+#[derive(Debug)]
+pub(super) struct State {
+    pub(super) limit: ConcurrencyLimit,
+    pub(super) backlog: Backlog,
+    /// Whether the task that serves the backlog is running. No newcomer is admitted past it.
+    pub(super) has_task: bool,
+    in_flight: usize,
+    /// The admitted callers that are about to make their first request.
+    starting: usize,
+    last_admission: Option<Instant>,
+    /// When a request last ended, or began while none was in flight.
+    last_progress: Option<Instant>,
+    /// The requests of [`Class::Ongoing`] that wait for room.
+    ongoing: VecDeque<oneshot::Sender<Sent>>,
+    /// The requests of [`Class::Acquire`] that wait for room.
+    acquires: VecDeque<oneshot::Sender<Sent>>,
+    /// Rises while more than a fifth of the answers are wasted. See [`WASTED_ANSWER_PENALTY`].
+    waste_score: u32,
+    /// Shortens the pause before the next probe, so that the nodes of a fleet do not send at the same moments.
+    probe_factor: f64,
+    jitter: Backoff,
+}
+
+impl State {
+    pub(super) fn new(seed: u64) -> Self {
+        Self {
+            limit: ConcurrencyLimit::default(),
+            backlog: Backlog::default(),
+            has_task: false,
+            in_flight: 0,
+            starting: 0,
+            last_admission: None,
+            last_progress: None,
+            ongoing: VecDeque::new(),
+            acquires: VecDeque::new(),
+            waste_score: 0,
+            probe_factor: 1.0,
+            jitter: Backoff::new(Duration::ZERO, Duration::ZERO, seed),
+        }
+    }
+
+    fn has_room(&self, now: Instant, requests: usize) -> bool {
+        let silence = match self.last_progress {
+            Some(at) if self.in_flight > 0 => now - at,
+            _ => Duration::ZERO,
+        };
+        self.limit.allows(requests, silence)
+    }
+
+    /// Returns when the next turn is due, or `None` if it is due now. Also expires the reservations of callers
+    /// that have made no request.
+    fn next_turn(&mut self, now: Instant, unsent: usize) -> Option<Instant> {
+        let last = self.last_admission?;
+        if now - last >= RESERVATION_TIMEOUT {
+            self.starting = 0;
+        }
+        // A hold can be both starting and unsent, so the two are not added.
+        if self.has_room(now, self.in_flight + self.starting.max(unsent)) {
+            return None;
+        }
+        let probe_at = last + self.limit.probe_interval().mul_f64(self.probe_factor);
+        if now < probe_at { Some(probe_at) } else { None }
+    }
+
+    pub(super) fn on_admission(&mut self, now: Instant) {
+        self.starting += 1;
+        self.last_admission = Some(now);
+        self.probe_factor = 1.0 - self.jitter.jitter(Duration::from_millis(250)).as_secs_f64();
+    }
+
+    /// Takes a turn if one is due and nobody waits. See [`Admission::try_admit`](super::Admission::try_admit).
+    pub(super) fn try_admit(
+        &mut self,
+        now: Instant,
+        unsent: usize,
+        makes_request: impl FnOnce() -> bool,
+    ) -> bool {
+        if self.has_task || self.next_turn(now, unsent).is_some() {
+            return false;
+        }
+        // A probe is always recorded, so that the next one has to wait.
+        let is_probe = !self.has_room(now, self.in_flight);
+        let is_burst = self.starting > 0;
+        if !is_burst || is_probe || makes_request() {
+            self.on_admission(now);
+        }
+        true
+    }
+
+    /// Chooses the next step of the backlog's task. If a turn is due, takes its callers out of the backlog.
+    pub(super) fn next_step(&mut self, now: Instant, unsent: usize) -> Step {
+        if self.backlog.is_empty() {
+            self.has_task = false;
+            return Step::Exit;
+        }
+        match (self.next_turn(now, unsent), self.last_admission) {
+            (None, _) => Step::Start(self.backlog.take_next(now)),
+            (Some(_), Some(last)) if self.starting > 0 => Step::WaitUntil(last + RESERVATION_TIMEOUT),
+            (Some(due), _) => Step::WaitUntil(due),
+        }
+    }
+
+    /// Counts a request as sent, unless it must wait.
+    pub(super) fn try_send(&mut self, now: Instant, class: Class, unsent: usize) -> Option<Sent> {
+        // Whoever waits for room gets it as soon as there is some, so nobody is overtaken here.
+        let may_go = match class {
+            Class::Urgent => true,
+            Class::Ongoing => self.in_flight < MAX_IN_FLIGHT,
+            Class::Acquire => self.in_flight < MAX_LIMIT,
+            Class::Retry => self.in_flight < MAX_IN_FLIGHT && self.try_admit(now, unsent, || true),
+        };
+        if !may_go {
+            return None;
+        }
+        let sent = self.next_sent(now);
+        self.on_send(now);
+        Some(sent)
+    }
+
+    /// Queues a request that has its turn or needs none. `room_tx` is told when it counts as sent.
+    pub(super) fn wait_for_room(&mut self, now: Instant, class: Class, room_tx: oneshot::Sender<Sent>) {
+        debug_assert!(matches!(class, Class::Ongoing | Class::Acquire), "{class:?} does not wait for room");
+        if class == Class::Acquire {
+            self.acquires.push_back(room_tx);
+        } else {
+            self.ongoing.push_back(room_tx);
+        }
+        self.fill_room(now);
+    }
+
+    fn fill_room(&mut self, now: Instant) {
+        while self.in_flight < MAX_IN_FLIGHT {
+            let next = match self.ongoing.pop_front() {
+                None if self.in_flight < MAX_LIMIT => self.acquires.pop_front(),
+                next => next,
+            };
+            let Some(room_tx) = next else { break };
+            if room_tx.send(self.next_sent(now)).is_ok() {
+                self.on_send(now);
+            }
+        }
+        debug_assert!(self.ongoing.is_empty() || self.in_flight >= MAX_IN_FLIGHT, "room is left unused");
+        debug_assert!(self.acquires.is_empty() || self.in_flight >= MAX_LIMIT, "room is left unused");
+    }
+
+    const fn next_sent(&self, now: Instant) -> Sent {
+        Sent { at: now, in_flight: self.in_flight + 1, limit: self.limit.get() }
+    }
+
+    const fn on_send(&mut self, now: Instant) {
+        if self.in_flight == 0 {
+            self.last_progress = Some(now);
+        }
+        self.starting = self.starting.saturating_sub(1);
+        self.in_flight += 1;
+    }
+
+    /// Ends a request. If the limit is to learn from it, `verdict` says whether it has succeeded.
+    pub(super) fn on_end(&mut self, now: Instant, sent: Sent, verdict: Option<bool>) {
+        debug_assert!(self.in_flight > 0, "a request has ended twice");
+        self.in_flight -= 1;
+        self.last_progress = Some(now);
+        if let Some(has_succeeded) = verdict {
+            let sample = Sample {
+                latency: now - sent.at,
+                in_flight: sent.in_flight as f64,
+                limit: sent.limit,
+                in_flight_at_end: self.in_flight as f64,
+                has_succeeded,
+                has_backlog: self.has_task,
+            };
+            self.limit.update(now, sample);
+        }
+        self.fill_room(now);
+    }
+
+    /// See [`Admission::on_acquire_done`](super::Admission::on_acquire_done).
+    pub(super) fn on_acquire_done(&mut self, now: Instant, left: Option<(Lane, Duration)>) {
+        let Some((lane, waited)) = left else {
+            self.waste_score = self.waste_score.saturating_sub(1);
+            return;
+        };
+        self.backlog.on_caller_left(lane, waited);
+        self.waste_score += WASTED_ANSWER_PENALTY;
+        if self.waste_score >= MAX_WASTE_SCORE {
+            self.waste_score = 0;
+            if !self.backlog.is_empty() {
+                self.limit.on_waste(now);
+            }
+        }
+    }
+}
