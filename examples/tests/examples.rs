@@ -2,6 +2,10 @@
 
 #![allow(clippy::unwrap_used, reason = "a test panics by design, in its helpers too")]
 
+#[path = "examples/feed_readers.rs"]
+mod feed_readers;
+#[path = "examples/interrupted.rs"]
+mod interrupted;
 #[path = "examples/ledger.rs"]
 mod ledger;
 
@@ -92,9 +96,27 @@ async fn a_plain_tree_flushes_and_moves_to_the_other_replica() {
 
 #[tokio::test]
 async fn a_handoff_neither_skips_nor_repeats_an_offset() {
-    let (first, second) = succession("handoff", "delivering").await;
-    let offsets = numbers(&(first + &second), "delivering");
+    let (first, second) = succession("handoff", "entered").await;
+    let offsets = numbers(&(first + &second), "entered");
     assert_eq!(offsets, (0..).take(offsets.len()).collect::<Vec<u64>>());
+}
+
+#[tokio::test]
+#[ignore = "takes long"]
+async fn a_crash_neither_skips_nor_repeats_a_record() {
+    let dir = tempdir().unwrap();
+    let mut first = start("handoff", &[STORE], &dir);
+    first.line("entered", PATIENCE).await;
+    first.kill();
+    let mut second = start("handoff", &[STORE], &dir);
+    second.line("entered", PATIENCE).await;
+    interrupt(second).await;
+
+    let db = rusqlite::Connection::open(dir.path().join("feed.db")).unwrap();
+    let mut query = db.prepare("SELECT record FROM entry ORDER BY rowid").unwrap();
+    let records: Vec<String> = query.query_map([], |row| row.get(0)).unwrap().map(Result::unwrap).collect();
+    assert!(records.len() >= 2, "{records:?}");
+    assert_eq!(records, Vec::from_iter((0..records.len()).map(|offset| format!("record {offset}"))));
 }
 
 #[tokio::test]
@@ -253,7 +275,18 @@ async fn each_night_is_marked_and_billed_once_over_a_crash() {
     first.line("billed", PATIENCE).await;
     drop(first);
     finish(start("nightly_invoices", &["--ttl=180s", "--store", STORE, "--nights=2"], &dir)).await;
+    assert_each_night_is_billed_once(&dir);
+}
 
+#[tokio::test]
+async fn two_replicas_bill_each_night_once() {
+    let dir = tempdir().unwrap();
+    let replica = || finish(start("nightly_invoices", &["--ttl=180s", "--store", STORE, "--nights=2"], &dir));
+    tokio::join!(replica(), replica());
+    assert_each_night_is_billed_once(&dir);
+}
+
+fn assert_each_night_is_billed_once(dir: &TempDir) {
     let db = rusqlite::Connection::open(dir.path().join("billing.db")).unwrap();
     let number = |query| db.query_row(query, [], |row| row.get::<_, i64>(0)).unwrap();
     let nights = number("SELECT max(unixepoch(night)) - min(unixepoch(night)) + 1 FROM invoice");

@@ -36,6 +36,7 @@ mod opened;
 mod resource;
 mod step;
 mod transaction;
+mod turns;
 
 pub use crate::postgres::Isolation;
 pub use error::{TransactionError, refused, sql_state};
@@ -60,6 +61,7 @@ use transaction::{ConnectionGuard, READ_COMMITTED, finish, statement};
 /// already sent.
 ///
 /// # Examples
+/// <!-- recipe: api-plain-sqlx -->
 /// ```no_run
 /// # async fn example(pool: sqlx::PgPool, term: leasehold::Term) -> Result<(), leasehold::BoxError> {
 /// use leasehold_fence::{Mark, sqlx::Database};

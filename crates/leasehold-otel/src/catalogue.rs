@@ -62,6 +62,8 @@ pub(crate) struct Catalogue {
     pub(crate) cold_standbys: UpDownCounter<i64>,
     pub(crate) admission_backlog: UpDownCounter<i64>,
     pub(crate) admission_limit: UpDownCounter<i64>,
+    pub(crate) warm_standbys: UpDownCounter<i64>,
+    pub(crate) waiting_workers: UpDownCounter<i64>,
     pub(crate) calls_waiting: UpDownCounter<i64>,
     pub(crate) call_queue_duration: Histogram<f64>,
     pub(crate) calls_refused: Counter<u64>,
@@ -160,6 +162,16 @@ impl Catalogue {
                 "leasehold.admission.limit",
                 "{request}",
                 "The requests in flight below which a new hold may begin.",
+            ),
+            warm_standbys: up_down_counter(
+                "leasehold.standbys.warm",
+                "{standby}",
+                "Standbys that would start warm.",
+            ),
+            waiting_workers: up_down_counter(
+                "leasehold.workers.waiting",
+                "{worker}",
+                "Workers that hold their lease, and wait for their warm-up.",
             ),
             calls_waiting: up_down_counter(
                 "leasehold.calls.waiting",
