@@ -130,6 +130,26 @@ async fn every_metric_of_the_catalogue_comes_from_a_real_node() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn the_backlog_and_the_limit_of_admission_are_reported() {
+    let rig = Rig::with_page();
+    let (store, faults) = leasehold_testkit::FaultyStore::new(Arc::new(MemoryStore::default()));
+    let node = rig.telemetry.observe(Node::builder(store)).start().await.unwrap();
+    let gauges = async || {
+        let text = rig.metrics_after(SECOND).await;
+        ["backlog", "limit"].map(|name| value(&text, &format!("leasehold_admission_{name}"), &[]).unwrap())
+    };
+    let _ = node.lease("first").hold(|_| async {}).await.unwrap();
+    faults.always(leasehold::store::Verb::Acquire, leasehold_testkit::Fault::Hang);
+    for number in 0..1_000 {
+        tokio::spawn(node.lease(format!("order/{number}")).hold(|_| async {}));
+    }
+    let [backlog, limit] = gauges().await;
+    assert!(limit > 0.0 && (995.0..=1_000.0).contains(&(backlog + limit)), "{backlog} and {limit}");
+    let _ = node.shutdown(60 * SECOND).await;
+    assert_eq!(gauges().await, [0.0; 2]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn the_last_count_of_a_backlog_is_reported_for_five_minutes() {
     let rig = Rig::with_page();
     let (host, group) =
