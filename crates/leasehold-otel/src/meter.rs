@@ -156,6 +156,8 @@ impl Meter {
             Measurement::ColdStandbys { lease, change, .. } => {
                 catalogue.cold_standbys.add(*change, &[self.label(lease)]);
             }
+            Measurement::AdmissionBacklog { change, .. } => catalogue.admission_backlog.add(*change, &[]),
+            Measurement::AdmissionLimit { change, .. } => catalogue.admission_limit.add(*change, &[]),
             Measurement::WarmStandbys { lease, change, .. } => {
                 catalogue.warm_standbys.add(*change, &[self.label(lease)]);
             }
