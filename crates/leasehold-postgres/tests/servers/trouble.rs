@@ -24,7 +24,7 @@ async fn a_server_that_says_nothing_is_no_server() {
     let before = tasks();
     for address in [silent.local_addr().unwrap(), nobody.local_addr().unwrap()] {
         let url = format!("postgres://u@{address}/d?connect_timeout=200ms");
-        let error = within(PostgresStore::open(&url)).await.unwrap_err();
+        let error = within(Box::pin(PostgresStore::open(&url))).await.unwrap_err();
         assert!(matches!(error.kind(), StoreErrorKind::Unreachable | StoreErrorKind::TimedOut(_)), "{error}");
     }
     eventually("no task is left", async || tasks() <= before).await;

@@ -404,9 +404,12 @@ impl Client {
                 (state.round, state.members[index].connection.clone())
             };
             let mark_late = || state_tx.send_modify(|state| state.members[index].is_late = true);
-            let answer =
-                or_doubt(Some(self.sentinel_timeout()), self.fetch_view(index, &name, connection), mark_late)
-                    .await;
+            let answer = or_doubt(
+                Some(self.sentinel_timeout()),
+                Box::pin(self.fetch_view(index, &name, connection)),
+                mark_late,
+            )
+            .await;
 
             state_tx.send_modify(|state| {
                 let member = &mut state.members[index];

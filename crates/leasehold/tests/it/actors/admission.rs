@@ -148,6 +148,10 @@ async fn a_caller_that_was_not_admitted_knows_that_it_holds_nothing() {
     let stage = Stage::new();
     let node = crowded_node(&stage, 5 * SECOND).await;
     let begun = Instant::now();
+    // These are ahead in the same lanes, and so get the probes.
+    for number in 0..20 {
+        call(&node, format!("ahead/{number}"), number % 2 * 2 * SECOND);
+    }
     for wait in [Duration::ZERO, MS, 2 * SECOND].map(|wait| call(&node, "l".into(), wait)) {
         let error = wait.await.unwrap().unwrap_err();
         assert!(matches!(&error, HoldError::NotAcquired { defeat, .. } if !defeat.may_be_held()), "{error}");
