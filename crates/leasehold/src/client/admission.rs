@@ -13,7 +13,7 @@ pub(super) use state::Class;
 
 use backlog::Start;
 use leasehold_core::{
-    LeaseName,
+    LeaseName, StoreError, StoreErrorKind,
     sync::{lock, spawn_on},
 };
 use state::{Sent, State, Step};
@@ -185,15 +185,22 @@ impl Drop for Waiter<'_> {
 pub(super) struct Permit {
     admission: Arc<Admission>,
     sent: Sent,
-    /// Set by [`Self::finish`].
+    /// Whether the request has succeeded, if the limit is to learn from it.
     verdict: Option<bool>,
 }
 
 impl Permit {
-    /// Ends the request, and adapts the limit to its latency. Only acquire requests report a success, because
-    /// the different latencies of others would blur the signal.
-    pub(super) fn finish(mut self, has_succeeded: bool) {
-        self.verdict = Some(has_succeeded);
+    /// Ends an acquire request that has succeeded, and adapts the limit to its latency. Other requests are not
+    /// measured, because their different latencies would blur the signal.
+    pub(super) fn succeed(mut self) {
+        self.verdict = Some(true);
+    }
+
+    /// Ends a request that has failed. An error that the store has answered says nothing about its load.
+    pub(super) fn fail(mut self, error: &StoreError) {
+        if matches!(error.kind(), StoreErrorKind::TimedOut(_) | StoreErrorKind::Unreachable) {
+            self.verdict = Some(false);
+        }
     }
 }
 

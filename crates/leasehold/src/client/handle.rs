@@ -175,7 +175,7 @@ impl StoreHandle {
             Ok((permit, within)) => {
                 let result = self.call_at_once(verb, Some(lease), within, request).await.flatten();
                 // Callers that contend send mostly such requests, so their timeouts must lower the limit too.
-                result.inspect_err(|_| permit.finish(false))
+                result.inspect_err(|error| permit.fail(error))
             }
             Err(error) => Err(error.on(lease)),
         };
@@ -281,7 +281,7 @@ impl StoreHandle {
         let call =
             self.call_at_once(Verb::Acquire, Some(&request.name), within, || self.store.acquire(request));
         let answer = call.await.unwrap_or_else(acquire_failed);
-        permit.finish(is_success(&answer));
+        end_acquire(permit, Some(&answer));
         if is_success(&answer) {
             self.on_answer();
         }
@@ -302,7 +302,7 @@ impl StoreHandle {
         let call =
             self.call_at_once(Verb::Acquire, Some(&request.name), within, || self.store.acquire_new(request));
         let answer = call.await.unwrap_or_else(|error| Some(acquire_failed(error)));
-        permit.finish(answer.as_ref().is_none_or(is_success));
+        end_acquire(permit, answer.as_ref());
         answer
     }
 
@@ -318,7 +318,7 @@ impl StoreHandle {
         let call =
             self.call_at_once(Verb::Acquire, Some(&request.name), within, || self.store.share(request, mode));
         let answer = call.await.unwrap_or_else(acquire_failed);
-        permit.finish(is_success(&answer));
+        end_acquire(permit, Some(&answer));
         answer
     }
 
@@ -483,6 +483,13 @@ fn on(error: StoreError, lease: Option<&LeaseName>) -> StoreError {
     match lease {
         Some(lease) => error.on(lease),
         None => error,
+    }
+}
+
+fn end_acquire(permit: Permit, answer: Option<&Acquire>) {
+    match answer {
+        Some(Acquire::Refused(error) | Acquire::Unknown(error)) => permit.fail(error),
+        Some(Acquire::Granted(_) | Acquire::Held(_)) | None => permit.succeed(),
     }
 }
 

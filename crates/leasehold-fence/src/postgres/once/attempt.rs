@@ -24,7 +24,8 @@ pub(super) const SHOW_TOKEN: &str =
 ///
 /// The key of an unrelated lock is practically never within 2^43 of a token.
 ///
-/// A commit that waits for a standby is spared: its mark would become visible before it is replicated.
+/// A commit that waits for a standby is spared: its mark would become visible before it is replicated. So is
+/// a session whose activity the role cannot see, and one that a pooler has since given to another client.
 const END_EARLIER: &str = "DO $$
 DECLARE
   place CONSTANT bigint := hashtextextended(current_setting('leasehold.run_place'), 0);
@@ -40,7 +41,7 @@ BEGIN
       AND NOT bool_or(k.shown BETWEEN token AND token + 8796093022208)
   LOOP
     PERFORM pg_terminate_backend(a.pid) FROM pg_stat_activity a
-      WHERE a.pid = earlier AND a.wait_event IS DISTINCT FROM 'SyncRep';
+      WHERE a.pid = earlier AND a.xact_start < statement_timestamp() AND a.wait_event IS DISTINCT FROM 'SyncRep';
   END LOOP;
 EXCEPTION WHEN insufficient_privilege THEN
   NULL;

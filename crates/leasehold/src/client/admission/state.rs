@@ -17,6 +17,11 @@ use tokio::{sync::oneshot, time::Instant};
 /// The most requests in flight. Further ones wait here, and not in the store's queue ahead of renewals. It
 /// exceeds [`MAX_LIMIT`], to leave room for elections and groups beside many holds.
 const MAX_IN_FLIGHT: usize = MAX_LIMIT + 32;
+/// After so many requests have ended, a hold's request joins the ongoing ones, so that those cannot starve it.
+const ACQUIRE_EVERY: u64 = 8;
+/// A caller that leaves during its request counts as having waited at most this long. It may have waited for
+/// a holder for hours, which says nothing about the patience of those in the backlog.
+const MAX_PATIENCE: Duration = Duration::from_secs(10);
 /// For this long, an admitted caller counts as a request in flight, so that a burst is not admitted at once.
 /// The reservation expires because a hold may never make a request.
 const RESERVATION_TIMEOUT: Duration = Duration::from_millis(20);
@@ -65,6 +70,8 @@ pub(super) struct State {
     /// Whether the task that serves the backlog is running. No newcomer is admitted past it.
     pub(super) has_task: bool,
     in_flight: usize,
+    /// How many requests have ended.
+    ended: u64,
     /// The admitted callers that are about to make their first request.
     starting: usize,
     last_admission: Option<Instant>,
@@ -88,6 +95,7 @@ impl State {
             backlog: Backlog::default(),
             has_task: false,
             in_flight: 0,
+            ended: 0,
             starting: 0,
             last_admission: None,
             last_progress: None,
@@ -231,6 +239,11 @@ impl State {
             };
             self.limit.update(now, sample);
         }
+        self.ended += 1;
+        if self.ended.is_multiple_of(ACQUIRE_EVERY) {
+            let next = std::iter::from_fn(|| self.acquires.pop_front()).find(|room_tx| !room_tx.is_closed());
+            self.ongoing.extend(next);
+        }
         self.fill_room(now);
     }
 
@@ -240,7 +253,10 @@ impl State {
             self.waste_score = self.waste_score.saturating_sub(1);
             return;
         };
-        self.backlog.on_caller_left(lane, waited);
+        // Only an election reports this lane, and it does not wait there.
+        if lane != Lane::Retries {
+            self.backlog.on_caller_left(lane, waited.min(MAX_PATIENCE));
+        }
         self.waste_score += WASTED_ANSWER_PENALTY;
         if self.waste_score >= MAX_WASTE_SCORE {
             self.waste_score = 0;

@@ -168,8 +168,8 @@ impl AcquireTask<'_> {
     ) {
         let mut release = ReleaseTask::new(self.shared, release.into_request());
         let sent = self.shared.clock.now();
-        let (release_answer, answer) = release.send_with(&self.request).instrument(self.span.clone()).await;
-        drop(permit);
+        let (release_answer, answer) =
+            release.send_with(&self.request, permit).instrument(self.span.clone()).await;
         let acquire = async {
             let _ = reported_rx.await;
             done(match answer {

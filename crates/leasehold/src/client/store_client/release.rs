@@ -3,7 +3,11 @@
 //! A release ends a *claim*, the store's record that this replica holds a lease.
 
 use super::{Shared, StoreClientMsg, cleanup::Leftover, settle};
-use crate::{client::handle::StoreHandle, observe::failure::Failure, support::reply::Reply};
+use crate::{
+    client::{admission::Permit, handle::StoreHandle},
+    observe::failure::Failure,
+    support::reply::Reply,
+};
 use leasehold_core::{
     Acquire, AcquireRequest, Claim, Fence, Release, ReleaseOptions, StoreError, StoreErrorKind, Verb,
 };
@@ -116,13 +120,19 @@ impl<'a> ReleaseTask<'a> {
 
     /// Releases the claim, if possible in one step with the acquire request `next`. The second result is
     /// `None` if `next` was not carried out.
-    pub(super) async fn send_with(&mut self, next: &AcquireRequest) -> (Release, Option<Acquire>) {
+    pub(super) async fn send_with(
+        &mut self,
+        next: &AcquireRequest,
+        permit: Permit,
+    ) -> (Release, Option<Acquire>) {
         let ReleaseRequest { claim, options, within, .. } = &self.request;
         let answers = match self.floor {
             None => self.shared.short_timeout_store.release_and_acquire(claim, options, next, *within).await,
             // The combined request cannot raise the store's counter, so the release is sent alone.
             Some(_) => None,
         };
+        // A retry waits for a turn, which this permit must not take up.
+        drop(permit);
         match answers {
             // Find out the outcome before the next term begins. The record names only the previous term, so
             // the end of the next one would erase the evidence.

@@ -57,3 +57,16 @@ fn a_store_that_never_answers_gets_few_retries() {
     }
     assert!((10..=20).contains(&late_requests), "{late_requests} requests in 30 s");
 }
+
+#[test]
+fn endless_reads_do_not_starve_a_hold() {
+    let (mut state, now) = (State::new(0), Instant::now());
+    let sent = send_all(&mut state, now, Class::Ongoing);
+    let (room_tx, mut room_rx) = oneshot::channel();
+    state.wait_for_room(now, Class::Acquire, room_tx);
+    for read in &sent[..ACQUIRE_EVERY as usize] {
+        state.on_end(now, *read, None);
+        send_all(&mut state, now, Class::Ongoing);
+    }
+    assert!(room_rx.try_recv().is_ok(), "I19");
+}
