@@ -273,7 +273,11 @@ impl Postgres {
     async fn session_for<'a>(&'a self, session: &'a Session) -> Result<&'a Session, Fault> {
         // Commits come last, because every call waits for them.
         let all = [&self.background, &self.reads, &self.commits];
-        session.or_stand_in(all).await.map_err(|failure| self.fault(failure))
+        // The retries of a slow background statement would close one session after the other.
+        let spares_commits = std::ptr::eq(session, &raw const self.background)
+            && (self.background.has_timed_out() || self.reads.has_timed_out());
+        let candidates = if spares_commits { &all[..2] } else { &all[..] };
+        session.or_stand_in(candidates).await.map_err(|failure| self.fault(failure))
     }
 
     /// Sends a statement, and retries it after serialization failures, up to [`MAX_ATTEMPTS`] attempts.

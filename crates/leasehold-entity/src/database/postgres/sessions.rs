@@ -1,7 +1,7 @@
 //! Lets the open sessions stand in for one that cannot log in, as on a server that is full, or behind a proxy
 //! that drains.
 
-use leasehold::store::{StoreError, driver::link::first_ok};
+use leasehold::store::{StoreError, StoreErrorKind, driver::link::first_ok};
 use leasehold_postgres::{
     Config,
     extension::{self, Failure, Query},
@@ -26,6 +26,8 @@ pub(super) struct Session {
     is_open: AtomicBool,
     /// Whether another session has stood in for the latest request.
     has_stand_in: AtomicBool,
+    /// Whether a statement has timed out, which closes the connection, and no later one has been answered.
+    has_timed_out: AtomicBool,
 }
 
 impl Session {
@@ -34,6 +36,7 @@ impl Session {
             inner: extension::Session::new(config)?,
             is_open: false.into(),
             has_stand_in: false.into(),
+            has_timed_out: false.into(),
         })
     }
 
@@ -44,6 +47,11 @@ impl Session {
     /// Whether the address has `migrate=true`.
     pub(super) fn migrates(&self) -> bool {
         self.inner.migrates()
+    }
+
+    /// Whether the session has lost its connection to a statement that timed out, and has no new one yet.
+    pub(super) fn has_timed_out(&self) -> bool {
+        self.has_timed_out.load(Relaxed)
     }
 
     /// Makes the next query open a new connection.
@@ -65,20 +73,27 @@ impl Session {
             Err(_) => false,
         };
         self.is_open.store(is_open, Relaxed);
+        // A login that times out has a certain outcome.
+        let is_timeout = result.as_ref().is_err_and(|failure| {
+            failure.is_unknown && matches!(failure.error.kind(), StoreErrorKind::TimedOut(_))
+        });
+        if is_open || is_timeout {
+            self.has_timed_out.store(is_timeout, Relaxed);
+        }
         result
     }
 
-    /// Returns the session for a request that is meant for this one. That is another of `all` if this one
+    /// Returns the session for a request that is meant for this one. That is one of `candidates` if this one
     /// cannot log in, or is slow to. Prepared statements must not be sent there.
     ///
     /// The session that stands in must answer first, because it may have fallen silent unnoticed. The login
     /// goes on meanwhile.
-    pub(super) async fn or_stand_in<'a>(&'a self, all: [&'a Self; 3]) -> Result<&'a Self, Failure> {
+    pub(super) async fn or_stand_in<'a>(&'a self, candidates: &[&'a Self]) -> Result<&'a Self, Failure> {
         if self.is_open.load(Relaxed) {
             return Ok(self);
         }
         let mut sessions = vec![self];
-        sessions.extend(all.into_iter().filter(|session| session.is_open.load(Relaxed)));
+        sessions.extend(candidates.iter().copied().filter(|session| session.is_open.load(Relaxed)));
         if sessions.len() == 1 {
             return Ok(self);
         }
@@ -95,5 +110,29 @@ impl Session {
     async fn ping(&self) -> Result<&Self, Failure> {
         self.query(&Query::new("SELECT".into(), &[], None), &[]).await?;
         Ok(self)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::database::{Database, Install, postgres::Postgres};
+    use leasehold_testkit::{Proxy, postgres};
+
+    #[tokio::test]
+    async fn a_slow_background_statement_does_not_close_the_session_of_commits() {
+        let server = postgres::Postgres::new().start().await.unwrap();
+        Postgres::connect(&server.url(), Install::Always).await.unwrap();
+        let proxy = Proxy::start(server.addr()).await.unwrap();
+        let url = format!("{}?response_timeout=3s", server.url_at(proxy.addr()));
+        let database = Postgres::connect(&url, Install::Never).await.unwrap();
+        for session in [&database.reads, &database.commits] {
+            assert!(session.ping().await.is_ok());
+        }
+
+        proxy.refuse();
+        for _ in 0..3 {
+            assert!(database.query("SELECT '' FROM pg_sleep(60)", &[]).await.is_err());
+        }
+        assert!(database.commits.ping().await.is_ok());
     }
 }
