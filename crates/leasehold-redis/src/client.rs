@@ -53,7 +53,7 @@ use leasehold_core::{
 };
 use redis::{ErrorKind, FromRedisValue, RedisError, Value, aio::PubSub};
 use replicas::WaitPool;
-use sentinels::{Sentinels, failover_error};
+use sentinels::{Sentinels, Verdict, failover_error};
 use servers::{Primaries, Servers};
 use shards::{Probe, Shards};
 use std::{
@@ -130,6 +130,8 @@ pub(crate) struct Answer {
     /// Whether the same request may have been carried out before: the connection had ended or the primary was
     /// replaced and the request was resent, or it is a renewal that was sent on two connections.
     pub(crate) is_repeated: bool,
+    /// Whether a write counts only because of a `WAIT`, which covers no try on another connection.
+    pub(crate) relies_on_wait: bool,
 }
 
 /// Why a connection is abandoned.
@@ -335,8 +337,11 @@ impl Client {
             let pending = self.send(connection.clone(), generation, request.clone());
             let pending = self.unless_sentinels_replace(connection.sentinel_host(), pending);
             let answer = or_doubt(doubt_after, pending, || self.doubt_connection(generation)).await;
-            if let Some(value) = self.resolve_answer(request, &connection, answer, &mut history).await? {
-                return Ok(Answer { value, is_repeated: history.may_have_run });
+            if let Some((value, verdict)) =
+                self.resolve_answer(request, &connection, answer, &mut history).await?
+            {
+                let relies_on_wait = verdict == Verdict::Replicated;
+                return Ok(Answer { value, is_repeated: history.may_have_run, relies_on_wait });
             }
         }
     }
@@ -366,10 +371,11 @@ impl Client {
         connection: &Connection,
         answer: Result<T, RedisError>,
         history: &mut RetryHistory,
-    ) -> Result<Option<T>, DriverError> {
-        let is_outdated = self.is_outdated(connection, request, answer.as_ref().err()).await?;
+    ) -> Result<Option<(T, Verdict)>, DriverError> {
+        let verdict = self.judge_answer(connection, request, answer.as_ref().err()).await?;
+        let is_outdated = verdict == Verdict::Outdated;
         let may_have_run = match answer {
-            Ok(answer) if !is_outdated => return Ok(Some(answer)),
+            Ok(answer) if !is_outdated => return Ok(Some((answer, verdict))),
             // A request follows at most one failover.
             Ok(_) if history.was_outdated => return Err(failover_error()),
             // The old primary has run the request. Resend it to the new one.

@@ -75,8 +75,10 @@ impl Client {
         order.sort_by_key(|index| requests[*index].deletes);
 
         let combined_request = Request::batch(order.iter().map(|index| &*requests[*index]));
-        let (values, is_repeated) = match self.execute_alone(combined_request.into()).await {
-            Ok(Answer { value: Value::Array(values), is_repeated }) => (values, is_repeated),
+        let (values, is_repeated, relies_on_wait) = match self.execute_alone(combined_request.into()).await {
+            Ok(Answer { value: Value::Array(values), is_repeated, relies_on_wait }) => {
+                (values, is_repeated, relies_on_wait)
+            }
             Ok(_) => {
                 let error = DriverError::unknown(StoreErrorKind::Other)
                     .because("the answer is not that of the script");
@@ -97,7 +99,7 @@ impl Client {
                         BatchOutcome::NotExecuted
                     }
                 }
-                Some(value) => BatchOutcome::Finished(Ok(Answer { value, is_repeated })),
+                Some(value) => BatchOutcome::Finished(Ok(Answer { value, is_repeated, relies_on_wait })),
                 // The script stops early when the server's memory is full, and omits the remaining answers.
                 None => {
                     outcome_of_error(DriverError::refused(StoreErrorKind::Full).with_unknown(is_repeated))

@@ -127,7 +127,7 @@ impl Client {
                 loan.give_back();
             }
 
-            if let Some((value, replicas)) =
+            if let Some(((value, replicas), _)) =
                 self.resolve_answer(request, &connection, answer, &mut history).await?
             {
                 return Ok(ReplicatedAnswer { value, is_repeated: history.may_have_run, replicas });

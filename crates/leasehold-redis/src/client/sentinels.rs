@@ -44,6 +44,8 @@ use view::{Role, View};
 
 /// The longest wait for one sentinel while others answer.
 const MAX_SENTINEL_WAIT: Duration = Duration::from_secs(3);
+/// How long further sentinels may take to complete a majority, before the replicas are asked as well.
+const MAJORITY_HEAD_START: Duration = Duration::from_millis(100);
 /// The pause between two rounds while a replica is being promoted.
 const PROMOTION_POLL_INTERVAL: Duration = Duration::from_millis(25);
 /// How long to wait before querying a sentinel again after a failure.
@@ -75,9 +77,22 @@ struct Sentinel {
     failure: Option<Failure>,
     /// Whether an answer is late. The sentinel is then asked, but not waited for, until it answers again.
     is_late: bool,
+    /// How long the latest answer took.
+    answer_time: Duration,
     connection: Option<Connection>,
     /// The task that is querying this sentinel.
     task: Option<AbortHandle>,
+}
+
+/// Whether an answer counts, and why.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Verdict {
+    /// Most sentinels confirm its server, or it needs no evidence.
+    Current,
+    /// All replicas have the writes of its connection. That says nothing about those of another connection.
+    Replicated,
+    /// Its server has been replaced, so the request must be sent again.
+    Outdated,
 }
 
 struct Failure {
@@ -128,6 +143,7 @@ impl Sentinels {
             view: None,
             failure: None,
             is_late: false,
+            answer_time: Duration::ZERO,
             connection: None,
             task: None,
         };
@@ -227,23 +243,23 @@ impl Client {
         }
     }
 
-    /// Whether an answer came from a primary that has been replaced, so that the request must be sent again.
+    /// Checks whether an answer came from a primary that has been replaced.
     /// If so, drops the connections to that server. Waits while a replica is being promoted. If that takes
     /// too long, or if a write gets no evidence, a successful request fails with an unknown outcome.
     ///
     /// A refusal is checked too: an old primary that has lost its replicas may refuse what the new one
     /// accepts. `error` is the request's error, if any.
-    pub(super) async fn is_outdated(
+    pub(super) async fn judge_answer(
         &self,
         connection: &Connection,
         request: &Request,
         error: Option<&RedisError>,
-    ) -> Result<bool, DriverError> {
+    ) -> Result<Verdict, DriverError> {
         // Only a server that the sentinels have named can be replaced by them.
-        let Some(server) = connection.sentinel_host() else { return Ok(false) };
+        let Some(server) = connection.sentinel_host() else { return Ok(Verdict::Current) };
         let has_answered = error.is_none_or(|error| error.code().is_some());
         if !has_answered || !request.is_script() {
-            return Ok(false);
+            return Ok(Verdict::Current);
         }
 
         let needs_evidence = request.may_write && error.is_none();
@@ -251,15 +267,15 @@ impl Client {
             loop {
                 let round = self.run_round().await;
                 let mut role = self.role_of(server);
-                let mut evidence = Ok(());
+                let mut evidence = Ok(Verdict::Current);
                 if needs_evidence && role == Role::Primary {
                     evidence = self.gather_evidence(connection, round).await;
                     // Late sentinels may have answered meanwhile.
                     role = self.role_of(server);
                 }
                 match role {
-                    Role::Primary => return evidence.map(|()| false),
-                    Role::Replaced => return Ok(true),
+                    Role::Primary => return evidence,
+                    Role::Replaced => return Ok(Verdict::Outdated),
                     Role::Undecided => sleep(PROMOTION_POLL_INTERVAL).await,
                 }
             }
@@ -268,13 +284,13 @@ impl Client {
         match timeout(limits.for_caller(limits.request()), Box::pin(decision)).await {
             Ok(result) => result,
             // The failover is still undecided. A refusal can be reported as it is, but a success may be lost.
-            Err(_) if error.is_some() => Ok(false),
+            Err(_) if error.is_some() => Ok(Verdict::Current),
             Err(_) => Err(failover_error()),
         }
     }
 
     /// Waits for evidence that the server of `connection` was still the primary when `round` began.
-    async fn gather_evidence(&self, connection: &Connection, round: u64) -> Result<(), DriverError> {
+    async fn gather_evidence(&self, connection: &Connection, round: u64) -> Result<Verdict, DriverError> {
         let has_majority = || {
             let has_majority = self.inner.sentinels.borrow().has_majority(round);
             if has_majority {
@@ -282,16 +298,19 @@ impl Client {
             }
             has_majority
         };
+        // Slow sentinels answer at about the same time, and a `WAIT` for a dead replica blocks the connection.
+        let is_decided = |state: &Sentinels| state.has_majority(round) || state.have_all_finished(round);
+        self.wait_until(MAJORITY_HEAD_START, is_decided).await;
         if has_majority() {
-            return Ok(());
+            return Ok(Verdict::Current);
         }
         // The missing sentinels may only be slow.
         let late_majority = async {
-            let is_decided = |state: &Sentinels| state.has_majority(round) || state.have_all_finished(round);
             self.wait_until(self.config().limits.response(), is_decided).await;
-            if has_majority() { Ok(()) } else { Err(()) }
+            if has_majority() { Ok(Verdict::Current) } else { Err(()) }
         };
-        either_ok(self.confirm_by_replicas(connection), late_majority).await
+        let by_replicas = async { self.confirm_by_replicas(connection).await.map(|()| Verdict::Replicated) };
+        either_ok(by_replicas, late_majority).await
     }
 
     /// Whether the sentinels have chosen a primary other than `server`. If so, drops the connections to it.
@@ -404,14 +423,21 @@ impl Client {
                 (state.round, state.members[index].connection.clone())
             };
             let mark_late = || state_tx.send_modify(|state| state.members[index].is_late = true);
-            let answer =
-                or_doubt(Some(self.sentinel_timeout()), self.fetch_view(index, &name, connection), mark_late)
-                    .await;
+            let sent_at = BootClock.now();
+            let answer = or_doubt(
+                Some(self.sentinel_timeout()),
+                Box::pin(self.fetch_view(index, &name, connection)),
+                mark_late,
+            )
+            .await;
 
             state_tx.send_modify(|state| {
                 let member = &mut state.members[index];
                 match answer {
-                    Ok((view, connection)) => member.record_answer(round, view, connection),
+                    Ok((view, connection)) => {
+                        member.answer_time = BootClock.now().since(sent_at);
+                        member.record_answer(round, view, connection);
+                    }
                     // A failure also counts for the rounds that have begun since the query was sent.
                     Err(error) => member.record_failure(state.round, error),
                 }
@@ -448,7 +474,10 @@ impl Client {
         connection.apply_limits(&config.limits);
         let mut fetch_on_existing =
             pin!(async move { View::fetch(&mut connection, name).await.map(|view| (view, connection)) });
-        match timeout(self.sentinel_timeout(), &mut fetch_on_existing).await {
+        // Further connections would only add to the load of a sentinel that is known to be slow.
+        let answer_time = self.inner.sentinels.borrow().members[index].answer_time;
+        let patience = (answer_time * 2).min(config.limits.response() * 3 / 4).max(self.sentinel_timeout());
+        match timeout(patience, &mut fetch_on_existing).await {
             Ok(Ok(answer)) => Ok(answer),
             // The sentinel may have closed an idle connection, or may need a new password.
             Ok(Err(_)) => fetch_afresh.await,

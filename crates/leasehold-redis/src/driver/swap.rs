@@ -62,7 +62,8 @@ impl RedisDriver {
         }
 
         let sent_at = BootClock.now();
-        let (Answer { value, is_repeated }, replication_failure) = self.execute(request, wait).await?;
+        let (Answer { value, is_repeated, relies_on_wait }, replication_failure) =
+            self.execute(request, wait).await?;
 
         // The script answers `unseen` if the server does not see this process's session.
         if matches!(&value, Value::BulkString(word) if word == b"unseen") {
@@ -77,7 +78,7 @@ impl RedisDriver {
                 self.parse_entry(&swap.key, reply, server_time),
                 version,
                 is_repeated,
-                wait,
+                relies_on_wait,
             );
         }
         if let Some(kind) = replication_failure {
@@ -99,7 +100,7 @@ impl RedisDriver {
         let Some(wait) = wait else { return Ok((self.client.execute(request).await?, None)) };
         let answer = Box::pin(self.client.execute_then_wait(&request, wait)).await?;
         Ok((
-            Answer { value: answer.value, is_repeated: answer.is_repeated },
+            Answer { value: answer.value, is_repeated: answer.is_repeated, relies_on_wait: true },
             replication_error(answer.replicas, wait),
         ))
     }
@@ -198,10 +199,11 @@ impl RedisDriver {
         let request = self.field_request(&first.key, swaps, &versions);
         let sent_at = BootClock.now();
         let wait = if first.confirmed { self.client.config().wait } else { None };
-        let (Answer { value, is_repeated }, replication_failure) = match self.execute(request, wait).await {
-            Ok(answer) => answer,
-            Err(error) => return vec![Err(error); swaps.len()],
-        };
+        let (Answer { value, is_repeated, relies_on_wait }, replication_failure) =
+            match self.execute(request, wait).await {
+                Ok(answer) => answer,
+                Err(error) => return vec![Err(error); swaps.len()],
+            };
 
         let success = |version| match &replication_failure {
             None => Ok(Swapped::Done(version)),
@@ -216,9 +218,12 @@ impl RedisDriver {
         }
         let results = swaps.iter().zip(versions).zip(replies).map(|((swap, version), reply)| match reply {
             Value::Int(APPLIED) => success(version),
-            reply => {
-                resolve_conflict(self.parse_entry(&swap.key, reply, server_time), version, is_repeated, wait)
-            }
+            reply => resolve_conflict(
+                self.parse_entry(&swap.key, reply, server_time),
+                version,
+                is_repeated,
+                relies_on_wait,
+            ),
         });
         results.collect()
     }
@@ -303,14 +308,14 @@ fn resolve_conflict(
     entry: ReadResult,
     version: Version,
     is_repeated: bool,
-    wait: Option<Wait>,
+    relies_on_wait: bool,
 ) -> Result<Swapped, DriverError> {
     let entry = entry.map_err(|error| error.with_unknown(is_repeated))?;
     let is_from_this_request =
         |stored: &StoredEntry| stored.entry.version == version || *stored.origin == *version;
     match entry {
         entry if !is_repeated => Ok(Swapped::Conflict(entry.map(|stored| stored.entry))),
-        Some(stored) if is_from_this_request(&stored) && wait.is_none() => Ok(Swapped::Done(version)),
+        Some(stored) if is_from_this_request(&stored) && !relies_on_wait => Ok(Swapped::Done(version)),
         // The first try succeeded, but `WAIT` covers only the writes of its own connection, so replicas may
         // lack the change. The outcome is reported as unknown, and the caller must write again.
         Some(stored) if is_from_this_request(&stored) => {

@@ -1,9 +1,16 @@
 //! A primary that sentinels name, and replace.
 
-use crate::common::{eventually, keep, open, release, renew, request, round, settle, try_open, win, within};
+use crate::common::{
+    drive_until, drop_held, eventually, exists, keep, open, release, renew, request, round, settle, try_open,
+    win, within,
+};
 use leasehold_core::{Acquire, LeaseStore, Renew, StoreErrorKind};
 use leasehold_redis::RedisStore;
-use leasehold_testkit::redis::{Redis, Sentinels};
+use leasehold_testkit::{
+    faults::{Direction, Proxy},
+    redis::{Flavour, Redis, Sentinels},
+};
+use std::{pin::pin, time::Duration};
 use tokio::net::TcpListener;
 
 /// Replication is asynchronous, so a failover could lose the last write.
@@ -126,4 +133,50 @@ async fn without_most_sentinels_a_renewal_counts_only_if_all_replicas_confirm_it
 
     sentinels.sentinels[1].restart().await.unwrap();
     keep(&store, &claim).await;
+}
+
+/// Since Redis 7.2, `WAIT` counts even silent replicas at once if its connection has written nothing.
+#[tokio::test]
+async fn replicas_do_not_confirm_a_repeat_that_only_finds_its_first_try() {
+    let primary = Redis::new().flavour(Flavour::Redis82).config("repl-diskless-sync-delay", "0");
+    let primary = primary.start().await.unwrap();
+    let replica = Redis::new().flavour(Flavour::Redis82).replica_of(&primary).start().await.unwrap();
+    eventually("the replica follows", async || primary.cli(&["WAIT", "1", "1"]).number() == Some(1)).await;
+    let proxy = Proxy::start(primary.addr()).await.unwrap();
+
+    // Only one sentinel of the address knows this primary, so there is no majority.
+    let sentinels = Sentinels::start_manual(false).await.unwrap();
+    let port = proxy.addr().port().to_string();
+    sentinels.sentinels[0].cli(&["SENTINEL", "MONITOR", "proxied", "127.0.0.1", &port, "2"]);
+    let store = open(&sentinels.url().replace("/main", "/proxied")).await;
+    round(&store, "warm").await;
+
+    replica.pause();
+    proxy.hold(Direction::Down);
+    let wanted = request("job", "me");
+    let mut asking = pin!(store.acquire(&wanted));
+    drive_until(asking.as_mut(), || exists(&primary, "leasehold:{job}:lease")).await;
+    drop_held(&proxy).await;
+    let answer = within(asking).await;
+    assert!(matches!(answer, Acquire::Unknown(_)), "{answer:?}");
+    let answer = within(store.acquire(&wanted)).await;
+    assert!(matches!(answer, Acquire::Unknown(_)), "the next attempt: {answer:?}");
+
+    replica.resume();
+    settle(&store, &wanted).await;
+}
+
+#[tokio::test]
+async fn a_sentinel_that_is_known_to_be_slow_gets_no_further_connections() {
+    let sentinels = Sentinels::start_manual(false).await.unwrap();
+    let proxy = Proxy::start(sentinels.sentinels[0].addr()).await.unwrap();
+    // The default limits make a sentinel late after one second.
+    let store = RedisStore::open(&format!("redis+sentinel://{}/main", proxy.addr())).await.unwrap();
+    let claim = win(&store, "job").await.claim;
+    proxy.latency(Direction::Down, Duration::from_millis(1500));
+    keep(&store, &claim).await;
+
+    let connection_count = proxy.connections();
+    keep(&store, &claim).await;
+    assert_eq!(proxy.connections(), connection_count);
 }
