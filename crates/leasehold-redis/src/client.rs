@@ -301,6 +301,8 @@ impl Client {
         let Some(doubted_connection) = self.doubted_for_renewal() else {
             return self.execute_with_retries(None, &request).await;
         };
+        // The server may lack the script, and a slow one leaves no time for a second round trip.
+        let request = Arc::new(request.in_full());
         // A renewal is sent on both connections, because a server that is only slow answers on the old one
         // long before a new one is open. Either copy may have run, so the request counts as repeated.
         let answer = Box::pin(either_ok(

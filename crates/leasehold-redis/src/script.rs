@@ -156,6 +156,11 @@ impl Request {
         cmd
     }
 
+    /// Returns the same request, [with the script's text](Self::with_text).
+    pub(crate) fn in_full(&self) -> Self {
+        Self { cmd: self.with_text(), ..*self }
+    }
+
     /// Returns the keys of a script, and then its arguments.
     fn words(&self) -> impl Iterator<Item = &[u8]> {
         self.cmd.args_iter().skip(SCRIPT_HEADER_WORDS).filter_map(|arg| match arg {

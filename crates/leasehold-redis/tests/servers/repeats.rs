@@ -4,7 +4,11 @@ use crate::common::{
     PAST_LIMIT, acquire_all, behind_a_proxy, drive_until, drop_held, eventually, exists, numbered, open,
     refused, request, round, settle, skip, swallow, within,
 };
-use leasehold_core::{Acquire, LeaseStore, Predecessor, StoreErrorKind};
+use leasehold_core::{
+    Acquire, AcquireRequest, LeaseStore, Predecessor, Renew, Renewal, StoreErrorKind,
+    driver::link::as_renewal,
+};
+use leasehold_redis::RedisStore;
 use leasehold_testkit::{
     faults::{Direction, Framing, Proxy},
     redis::{Redis, RedisServer},
@@ -130,4 +134,24 @@ async fn what_a_user_may_not_do_is_told_and_costs_no_connection() {
         assert_eq!(refused(store.acquire(&request("unset", "me")).await), StoreErrorKind::Denied);
     }
     eventually("one connection", async || connections(&server) == 1).await;
+}
+
+/// Loading the script would take a second round trip, for which a lease on a slow server may have no time.
+#[tokio::test]
+async fn a_renewal_on_a_doubted_connection_needs_no_loaded_script() {
+    let server = Redis::new().start().await.unwrap();
+    let proxy = Proxy::start(server.addr()).await.unwrap();
+    let store = RedisStore::open(&format!("redis://{}", proxy.addr())).await.unwrap();
+    // With this ttl, a read times out after 2 s.
+    let ttl = Duration::from_secs(12);
+    let claim = settle(&store, &AcquireRequest { ttl, ..request("job", "me") }).await.claim;
+    proxy.latency(Direction::Down, Duration::from_millis(2500));
+    store.inspect(&claim.name).await.unwrap_err();
+
+    server.cli(&["SCRIPT", "FLUSH"]);
+    server.cli(&["CONFIG", "RESETSTAT"]);
+    let answers = as_renewal(store.renew(&[Renewal { claim, ttl }])).await;
+    assert!(matches!(answers[..], [Renew::Renewed { .. }]), "{answers:?}");
+    let errors = server.cli(&["INFO", "errorstats"]).text();
+    assert!(!errors.contains("NOSCRIPT"), "{errors}");
 }
