@@ -96,7 +96,7 @@ pub(super) async fn run(
     let task = AcquireTask { shared: &shared, request, within, span };
     match mode {
         AcquireMode::Plain | AcquireMode::Candidate { .. } => {
-            done(task.send(Precondition::None, permit).await)
+            done(task.send(Precondition::None, permit).await);
         }
         AcquireMode::IfNew => done(task.send(Precondition::NeverHeld, permit).await),
         AcquireMode::Shared(mode) => done(Some(task.share(mode, permit).await)),
