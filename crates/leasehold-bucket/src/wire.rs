@@ -112,15 +112,19 @@ fn build_client(tls: &TlsClient) -> Result<Connections, HttpError> {
 }
 
 /// Wraps a response, so that the pool can read its status and `Retry-After`.
-struct PoolReply(HttpResponse);
+struct PoolReply {
+    response: HttpResponse,
+    /// This is an answer, so the pool must not take it for a failure of the connection.
+    wrong_region: Option<WrongRegion>,
+}
 
 impl Reply for PoolReply {
     fn status(&self) -> u16 {
-        self.0.status().as_u16()
+        self.response.status().as_u16()
     }
 
     fn retry_after(&self) -> Option<u32> {
-        self.0.headers().get(RETRY_AFTER)?.to_str().ok()?.parse().ok()
+        self.response.headers().get(RETRY_AFTER)?.to_str().ok()?.parse().ok()
     }
 }
 
@@ -132,7 +136,10 @@ impl Shared {
         let hedge_delay = limits.renewal_patience().max(MIN_HEDGE_DELAY);
         let attempt = |connections| self.send_once(connections, request.clone());
         match self.pool.send(limits, hedge_delay, request.method().is_safe(), connect, attempt).await {
-            Some(result) => result.map(|PoolReply(response)| response),
+            Some(Ok(PoolReply { wrong_region: Some(region), .. })) => {
+                Err(HttpError::new(HttpErrorKind::Unknown, region))
+            }
+            Some(result) => result.map(|reply| reply.response),
             None => Err(HttpError::new(HttpErrorKind::Timeout, RequestTimeout(limits.request()))),
         }
     }
@@ -175,10 +182,8 @@ impl Shared {
 
         // Detect a wrong region here, where the headers and the body are at hand. The error that
         // `object_store` makes of this response would only quote its text.
-        if let Some(region) = WrongRegion::from_response(&response) {
-            return Err(HttpError::new(HttpErrorKind::Unknown, region));
-        }
-        Ok(PoolReply(response.map(Into::into)))
+        let wrong_region = WrongRegion::from_response(&response);
+        Ok(PoolReply { response: response.map(Into::into), wrong_region })
     }
 }
 

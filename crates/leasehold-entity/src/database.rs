@@ -113,7 +113,7 @@ pub(crate) async fn open(url: &str, install: Install) -> Result<Arc<dyn Database
         #[cfg(feature = "sqlite")]
         "sqlite" => Ok(Arc::new(sqlite::Sqlite::open(url, install).await?)),
         #[cfg(feature = "postgres")]
-        "postgres" | "postgresql" => Ok(Arc::new(postgres::Postgres::connect(url, install).await?)),
+        "postgres" | "postgresql" => Ok(Arc::new(Box::pin(postgres::Postgres::connect(url, install)).await?)),
         _ => Err(no_driver(scheme)),
     }
 }

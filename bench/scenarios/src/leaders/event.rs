@@ -107,7 +107,7 @@ impl Event {
                     // The stops of earlier steps go on meanwhile.
                     let finish_stops = async {
                         while stops.next().await.is_some() {}
-                        pending().await
+                        pending::<()>().await;
                     };
                     tokio::select! {
                         result = start => result?,

@@ -121,10 +121,10 @@ mod tests {
     #[tokio::test]
     async fn a_slow_background_statement_does_not_close_the_session_of_commits() {
         let server = postgres::Postgres::new().start().await.unwrap();
-        Postgres::connect(&server.url(), Install::Always).await.unwrap();
+        Box::pin(Postgres::connect(&server.url(), Install::Always)).await.unwrap();
         let proxy = Proxy::start(server.addr()).await.unwrap();
         let url = format!("{}?response_timeout=3s", server.url_at(proxy.addr()));
-        let database = Postgres::connect(&url, Install::Never).await.unwrap();
+        let database = Box::pin(Postgres::connect(&url, Install::Never)).await.unwrap();
         for session in [&database.reads, &database.commits] {
             assert!(session.ping().await.is_ok());
         }

@@ -121,7 +121,7 @@ async fn of_two_runs_at_once_the_later_one_waits_and_does_what_the_earlier_one_d
                 begun.notified().await;
                 SlotTransaction::new(&slot).isolation_level(level).run(&mut two, bill).await.unwrap()
             };
-            let (first, second) = within(async { tokio::join!(first, second) }).await;
+            let (first, second) = within(Box::pin(async { tokio::join!(first, second) })).await;
             assert_eq!(first.is_ok_and(|committed| committed.is_new()), first_commits, "{level:?}");
             assert_eq!(second.is_new(), !first_commits, "{level:?}");
             assert_eq!(server.sql(INVOICES), "1", "{level:?}");

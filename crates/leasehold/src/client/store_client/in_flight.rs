@@ -392,6 +392,12 @@ impl InFlight {
         self.calls.abort();
         self.renewals.alarm.clear();
         self.cleanup.stop_timers();
+    }
+}
+
+/// A store client is mostly killed, and so has no `post_stop`.
+impl Drop for InFlight {
+    fn drop(&mut self) {
         self.report_limit(0);
     }
 }
