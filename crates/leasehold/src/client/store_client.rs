@@ -14,6 +14,7 @@ mod in_flight;
 mod release;
 mod renewal_meters;
 mod renewals;
+mod search;
 mod settle;
 mod tenure_id;
 mod urgent;

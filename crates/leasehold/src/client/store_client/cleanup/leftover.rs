@@ -7,7 +7,7 @@ use super::table::{Facts, Kind, Loss, Outcome};
 use crate::{
     client::store_client::{
         Shared, StoreClientMsg,
-        settle::{SearchResult, find_and_release, resolve_lost_release},
+        search::{SearchResult, find_and_release, resolve_lost_release},
     },
     observe::{event::Happening, telemetry},
     stopped::Stopped,
