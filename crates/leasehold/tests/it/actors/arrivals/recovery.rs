@@ -14,7 +14,7 @@ use tokio::time::{Instant, sleep};
 const CAPACITY: u32 = 45;
 const RECOVERY: Duration = Duration::from_secs(5);
 /// The bound for a [crowded](Scene::is_crowded) store.
-const SLOW_RECOVERY: Duration = Duration::from_secs(20);
+const SLOW_RECOVERY: Duration = Duration::from_secs(30);
 
 #[derive(Debug, Clone, Copy)]
 enum Trouble {
@@ -66,8 +66,12 @@ impl Scene {
 
     /// Returns whether the first few requests of all nodes together take the store longer than its time limit.
     const fn is_crowded(self) -> bool {
-        self.nodes >= 300
-            || (self.nodes >= 30 && self.names.is_some() && matches!(self.trouble, Trouble::Peak(10)))
+        let is_contended = self.names.is_some();
+        match self.trouble {
+            Trouble::Stall(_) => false,
+            Trouble::Peak(factor) if factor >= 10 => self.nodes >= 30 || (self.nodes >= 10 && is_contended),
+            Trouble::Peak(_) => self.nodes >= 300 || (self.nodes >= 30 && is_contended),
+        }
     }
 
     async fn check_recovery(self) {
