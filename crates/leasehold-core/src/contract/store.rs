@@ -430,6 +430,13 @@ pub trait Roster: Send + Sync + 'static {
     /// Removes a candidacy. It is not an error if the candidacy no longer exists.
     fn withdraw<'a>(&'a self, candidacy: &'a Candidacy) -> BoxFuture<'a, Result<(), StoreError>>;
 
+    /// Removes many candidacies, in one request if the store supports it. After an error, any of them may
+    /// remain.
+    fn withdraw_all<'a>(&'a self, candidacies: &'a [Candidacy]) -> BoxFuture<'a, Result<(), StoreError>> {
+        let withdrawals = candidacies.iter().map(|candidacy| self.withdraw(candidacy));
+        Box::pin(async move { join_all(withdrawals).await.into_iter().collect() })
+    }
+
     /// Returns the live candidacies, in the order of [`rank`](crate::roster::rank).
     fn candidates<'a>(&'a self, name: &'a LeaseName) -> BoxFuture<'a, Result<Vec<Candidacy>, StoreError>>;
 

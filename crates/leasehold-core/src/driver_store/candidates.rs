@@ -72,6 +72,25 @@ impl ErasedStore {
         let result = self.shared.swap(swap).await;
         result.map(drop).map_err(|error| self.shared.error(error, verb, Some(name)))
     }
+
+    /// Sends unconditional swaps together. `name` returns the lease of the swap with an index.
+    async fn change_rosters<'a>(
+        &self,
+        swaps: &[Swap],
+        verb: Verb,
+        name: impl Fn(usize) -> &'a LeaseName,
+    ) -> Result<(), StoreError> {
+        let results = self.shared.driver.compare_and_swap(swaps).await;
+        // If any swap may have succeeded, an error must not claim that nothing was changed.
+        let may_have_changed =
+            results.iter().any(|result| result.as_ref().err().is_none_or(DriverError::is_unknown));
+        for (index, result) in results.into_iter().enumerate() {
+            if let Err(error) = result {
+                return Err(self.shared.error(error.with_unknown(may_have_changed), verb, Some(name(index))));
+            }
+        }
+        Ok(())
+    }
 }
 
 impl Roster for ErasedStore {
@@ -90,23 +109,19 @@ impl Roster for ErasedStore {
         Box::pin(async move {
             let swaps: Vec<_> =
                 candidacies.iter().map(|(candidacy, ttl)| announce_swap(candidacy, *ttl)).collect();
-            let results = self.shared.driver.compare_and_swap(&swaps).await;
-
-            // If any swap may have succeeded, an error must not claim that nothing was changed.
-            let may_have_changed =
-                results.iter().any(|result| result.as_ref().err().is_none_or(DriverError::is_unknown));
-            for ((candidacy, _), result) in candidacies.iter().zip(results) {
-                if let Err(error) = result {
-                    let error = error.with_unknown(may_have_changed);
-                    return Err(self.shared.error(error, Verb::Announce, Some(&candidacy.name)));
-                }
-            }
-            Ok(())
+            self.change_rosters(&swaps, Verb::Announce, |index| &candidacies[index].0.name).await
         })
     }
 
     fn withdraw<'a>(&'a self, candidacy: &'a Candidacy) -> BoxFuture<'a, Result<(), StoreError>> {
         Box::pin(self.change_roster(withdraw_swap(candidacy), Verb::Withdraw, &candidacy.name))
+    }
+
+    fn withdraw_all<'a>(&'a self, candidacies: &'a [Candidacy]) -> BoxFuture<'a, Result<(), StoreError>> {
+        Box::pin(async move {
+            let swaps: Vec<_> = candidacies.iter().map(withdraw_swap).collect();
+            self.change_rosters(&swaps, Verb::Withdraw, |index| &candidacies[index].name).await
+        })
     }
 
     fn candidates<'a>(&'a self, name: &'a LeaseName) -> BoxFuture<'a, Result<Vec<Candidacy>, StoreError>> {

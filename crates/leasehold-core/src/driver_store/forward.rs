@@ -157,6 +157,10 @@ impl<D: Driver> Roster for DriverStore<D> {
         self.erased.withdraw(candidacy)
     }
 
+    fn withdraw_all<'a>(&'a self, candidacies: &'a [Candidacy]) -> BoxFuture<'a, Result<(), StoreError>> {
+        self.erased.withdraw_all(candidacies)
+    }
+
     fn candidates<'a>(&'a self, name: &'a LeaseName) -> BoxFuture<'a, Result<Vec<Candidacy>, StoreError>> {
         self.erased.candidates(name)
     }

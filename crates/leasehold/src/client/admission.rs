@@ -7,16 +7,17 @@
 mod backlog;
 mod limit;
 mod state;
+mod window;
 
 pub(crate) use backlog::Lane;
-pub(super) use state::Class;
+pub(crate) use state::Class;
 
 use backlog::Start;
 use leasehold_core::{
     LeaseName, StoreError, StoreErrorKind,
     sync::{lock, spawn_on},
 };
-use state::{Sent, State, Step};
+use state::{Sent, State, Step, Verdict};
 use std::{
     fmt,
     sync::{
@@ -102,7 +103,7 @@ impl Admission {
     /// Returns the permit for a request, unless that must wait.
     pub(super) fn try_permit(self: &Arc<Self>, class: Class) -> Option<Permit> {
         let sent = lock(&self.state).try_send(Instant::now(), class, self.unsent.load(Relaxed))?;
-        Some(Permit { admission: self.clone(), sent, verdict: None })
+        Some(Permit { admission: self.clone(), class, sent, verdict: Verdict::None })
     }
 
     /// Returns the permit for a request that must not wait.
@@ -113,22 +114,21 @@ impl Admission {
     /// Waits for the permit for a request. Cancel safe.
     ///
     /// For [`Class::Retry`], this must run on the node's own runtime, which then serves the backlog.
-    pub(super) async fn permit(self: &Arc<Self>, mut class: Class) -> Permit {
+    pub(super) async fn permit(self: &Arc<Self>, class: Class) -> Permit {
         if class == Class::Retry {
             let (turn_tx, turn_rx) = oneshot::channel();
             let start = Box::new(move || turn_tx.send(()).is_ok());
             let _entry = self.enqueue(&Handle::current(), Lane::Retries, None, start);
             let _ = turn_rx.await;
-            class = Class::Ongoing;
         }
         let (room_tx, room_rx) = oneshot::channel();
         let mut waiter = Waiter { admission: self, room_rx };
         lock(&self.state).wait_for_room(Instant::now(), class, room_tx);
         let sent = (&mut waiter.room_rx).await.expect("the state keeps each sender until it has used it");
-        Permit { admission: self.clone(), sent, verdict: None }
+        Permit { admission: self.clone(), class, sent, verdict: Verdict::None }
     }
 
-    fn end_request(&self, sent: Sent, verdict: Option<bool>) {
+    fn end_request(&self, sent: Sent, verdict: Verdict) {
         let mut state = lock(&self.state);
         state.on_end(Instant::now(), sent, verdict);
         if state.has_task {
@@ -176,30 +176,33 @@ impl Drop for Waiter<'_> {
     fn drop(&mut self) {
         self.room_rx.close();
         if let Ok(sent) = self.room_rx.try_recv() {
-            self.admission.end_request(sent, None);
+            self.admission.end_request(sent, Verdict::None);
         }
     }
 }
 
 /// A request in flight. Dropping it makes room for the next.
-pub(super) struct Permit {
+#[derive(Debug)]
+pub(crate) struct Permit {
     admission: Arc<Admission>,
+    class: Class,
     sent: Sent,
-    /// Whether the request has succeeded, if the limit is to learn from it.
-    verdict: Option<bool>,
+    verdict: Verdict,
 }
 
 impl Permit {
     /// Ends an acquire request that has succeeded, and adapts the limit to its latency. Other requests are not
-    /// measured, because their different latencies would blur the signal.
+    /// measured. A read can be quick at a store whose writes wait in a long queue.
     pub(super) fn succeed(mut self) {
-        self.verdict = Some(true);
+        self.verdict = Verdict::Acquired;
     }
 
-    /// Ends a request that has failed. An error that the store has answered says nothing about its load.
+    /// Ends a request that has failed. An error that the store has answered says nothing about its load. Nor
+    /// does the failure of a retry, whose cause has been counted, and may be one broken shard.
     pub(super) fn fail(mut self, error: &StoreError) {
-        if matches!(error.kind(), StoreErrorKind::TimedOut(_) | StoreErrorKind::Unreachable) {
-            self.verdict = Some(false);
+        let is_unanswered = matches!(error.kind(), StoreErrorKind::TimedOut(_) | StoreErrorKind::Unreachable);
+        if is_unanswered && self.class != Class::Retry {
+            self.verdict = Verdict::Unanswered;
         }
     }
 }

@@ -36,8 +36,8 @@ pub struct StoreHandle {
     store: SharedStore,
     /// The lower bound of the timeout of each request.
     min_timeout: Duration,
-    /// Whether each request repeats a failed one, or cleans up after it.
-    is_for_retries: bool,
+    /// What each request waits for, unless its verb decides that.
+    class: Class,
     /// Delays requests while the store does not keep up.
     admission: Arc<Admission>,
     /// Ends the backoff of other tasks when the store answers again.
@@ -55,7 +55,7 @@ impl StoreHandle {
         Self {
             store,
             min_timeout: DEFAULT_MIN_TIMEOUT,
-            is_for_retries: false,
+            class: Class::Ongoing,
             admission: Arc::default(),
             recovery: Arc::default(),
             incidents: Arc::default(),
@@ -70,9 +70,9 @@ impl StoreHandle {
         Self { min_timeout: min_limit, ..self.clone() }
     }
 
-    /// Returns a handle whose requests, even releases, each wait for a turn as new holds do.
-    pub(super) fn for_retries(&self) -> Self {
-        Self { is_for_retries: true, ..self.clone() }
+    /// Returns a handle whose requests wait as those of `class` do.
+    pub(super) fn with_class(&self, class: Class) -> Self {
+        Self { class, ..self.clone() }
     }
 
     /// Returns the store itself, for an operation of several requests inside [`ask`](Self::ask).
@@ -170,15 +170,27 @@ impl StoreHandle {
     where
         F: Future<Output = Result<T, StoreError>>,
     {
-        let class = if self.is_for_retries { Class::Retry } else { Class::Ongoing };
-        let result = match self.permit(class, verb, self.limit(verb)).await {
-            Ok((permit, within)) => {
-                let result = self.call_at_once(verb, Some(lease), within, request).await.flatten();
-                // Callers that contend send mostly such requests, so their timeouts must lower the limit too.
-                result.inspect_err(|error| permit.fail(error))
-            }
-            Err(error) => Err(error.on(lease)),
-        };
+        match self.permit(self.class, verb, self.limit(verb)).await {
+            Ok((permit, within)) => self.call_with(permit, verb, lease, within, request).await,
+            Err(error) => self.on_result(verb, Some(lease), Err(error.on(lease))),
+        }
+    }
+
+    /// Like [`Self::call_for_lease`], for a request that has its permit.
+    async fn call_with<T, F>(
+        &self,
+        permit: Permit,
+        verb: Verb,
+        lease: &LeaseName,
+        within: Duration,
+        request: impl FnOnce() -> F,
+    ) -> Result<T, StoreError>
+    where
+        F: Future<Output = Result<T, StoreError>>,
+    {
+        let result = self.call_at_once(verb, Some(lease), within, request).await.flatten();
+        // Callers that contend send mostly such requests, so their timeouts must lower the limit too.
+        let result = result.inspect_err(|error| permit.fail(error));
         self.on_result(verb, Some(lease), result)
     }
 
@@ -222,18 +234,14 @@ impl StoreHandle {
         within: Duration,
         request: impl FnOnce() -> F,
     ) -> Result<F::Output, StoreError> {
-        let class = match verb {
-            _ if self.is_for_retries => Some(Class::Retry),
-            // Renewals and releases must not wait behind other requests. Subscriptions share one connection,
-            // and may take long to open.
-            Verb::Renew | Verb::Release | Verb::Watch | Verb::Inbox => None,
-            _ => Some(Class::Ongoing),
-        };
+        // Renewals and first releases must not wait behind other requests. Subscriptions share one connection,
+        // and may take long to open.
+        let is_urgent = matches!(verb, Verb::Renew | Verb::Release | Verb::Watch | Verb::Inbox);
         let mut time_left = within;
         let _permit;
-        if let Some(class) = class {
+        if !is_urgent || self.class == Class::Retry {
             (_permit, time_left) =
-                self.permit(class, verb, within).await.map_err(|error| on(error, lease))?;
+                self.permit(self.class, verb, within).await.map_err(|error| on(error, lease))?;
         }
         self.call_at_once(verb, lease, time_left, request).await
     }
@@ -415,6 +423,23 @@ impl StoreHandle {
     pub(crate) async fn announce(&self, entries: &[(Candidacy, Duration)]) -> Result<(), StoreError> {
         let Some((first, _)) = entries.first() else { return Ok(()) };
         self.call_for_lease(Verb::Announce, &first.name, || self.store.announce_all(entries)).await
+    }
+
+    /// Like [`Self::announce`], for a batch that has its permit.
+    pub(super) async fn announce_with(
+        &self,
+        entries: &[(Candidacy, Duration)],
+        permit: Permit,
+    ) -> Result<(), StoreError> {
+        let Some((first, _)) = entries.first() else { return Ok(()) };
+        let verb = Verb::Announce;
+        self.call_with(permit, verb, &first.name, self.limit(verb), || self.store.announce_all(entries)).await
+    }
+
+    pub(super) async fn withdraw_all(&self, entries: &[Candidacy], permit: Permit) -> Result<(), StoreError> {
+        let Some(first) = entries.first() else { return Ok(()) };
+        let verb = Verb::Withdraw;
+        self.call_with(permit, verb, &first.name, self.limit(verb), || self.store.withdraw_all(entries)).await
     }
 
     pub(crate) async fn withdraw(&self, entry: &Candidacy) -> Result<(), StoreError> {

@@ -8,6 +8,7 @@
 mod barrier;
 mod candidacies;
 mod inbox;
+mod permit_wait;
 mod rank;
 mod readers;
 
@@ -16,6 +17,7 @@ pub(crate) use rank::Rank;
 
 use crate::{
     client::{
+        admission::{Class, Permit},
         calls::Calls,
         handle::StoreHandle,
         store_client::{Leftover, StoreClientMsg},
@@ -27,9 +29,10 @@ use barrier::Barriers;
 use candidacies::{Candidacies, Withdrawal};
 use futures_util::{FutureExt, StreamExt, stream};
 use leasehold_core::{
-    AttemptId, Candidacy, LeaseName, LeaseRecord, Message, ReplicaId, Retry, Verb, handoff::request,
-    store::Sharers, sync::AbortOnDrop,
+    AttemptId, Candidacy, LeaseName, LeaseRecord, Message, ReplicaId, Retry, StoreError, Verb,
+    handoff::request, store::Sharers, sync::AbortOnDrop,
 };
+use permit_wait::PermitWait;
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 use readers::Readers;
 use std::{
@@ -49,6 +52,8 @@ const PREVIOUS_REPORT_TIMEOUT: Duration = Duration::from_secs(2);
 const MIN_TIMEOUT: Duration = Duration::from_secs(5);
 /// How many rosters are read at once.
 const MAX_CONCURRENT_READS: usize = 64;
+/// The most entries that one request withdraws.
+const MAX_WITHDRAWALS: usize = 64;
 /// The number of ranks to choose from when the roster cannot be read.
 const RANDOM_RANKS: usize = 16;
 
@@ -65,6 +70,10 @@ pub(crate) enum MessengerMsg {
     Withdraw { id: AttemptId },
     /// Write the candidacies that are new or due, in one batch.
     Announce,
+    /// The batch that had to wait may be written now.
+    MayAnnounce(Permit),
+    /// The withdrawals that had to wait may be sent now.
+    MayWithdraw(Permit),
     /// Candidacies may be due for a refresh.
     Refresh,
     /// The pause after a failed announcement is over.
@@ -85,6 +94,8 @@ pub(crate) enum MessengerMsg {
     Send { to: ReplicaId, message: Message },
     /// Read the candidates of a lease, in order of rank. `None` if they could not be read.
     Candidates { name: LeaseName, done: Reply<Option<Vec<Candidacy>>> },
+    /// Like `Candidates`, but waits as the requests of holds do.
+    CandidatesForQueue { name: LeaseName, done: Reply<Option<Vec<Candidacy>>> },
     /// Read all places of a semaphore. Callers that ask during a read share the next one, because the current
     /// read may miss a release from before their call.
     ReadPlaces { places: Arc<[LeaseName]>, done: Reply<PlaceRecords> },
@@ -120,6 +131,10 @@ pub(crate) struct MessengerState {
     store_client: ActorRef<StoreClientMsg>,
     replica: ReplicaId,
     candidacies: Candidacies,
+    announcement_wait: PermitWait,
+    /// The entries of queues that wait to be withdrawn together.
+    withdrawals: Vec<Withdrawal>,
+    withdrawal_wait: PermitWait,
     barriers: Barriers,
     readers: Readers,
     /// For each read of places in flight, the callers that wait for the next read.
@@ -150,7 +165,11 @@ impl Actor for Messenger {
         me: ActorRef<MessengerMsg>,
         args: MessengerArgs,
     ) -> Result<MessengerState, ActorProcessingErr> {
+        let permit_wait = |on_permit| PermitWait::new(args.store.admission().clone(), me.clone(), on_permit);
         Ok(MessengerState {
+            announcement_wait: permit_wait(MessengerMsg::MayAnnounce),
+            withdrawals: Vec::new(),
+            withdrawal_wait: permit_wait(MessengerMsg::MayWithdraw),
             candidacies: Candidacies::new(me.clone(), &args.store),
             me,
             store: args.store.with_min_limit(MIN_TIMEOUT),
@@ -180,6 +199,11 @@ impl Actor for Messenger {
                 state.candidacies.enter(candidacy, ttl, life, announced);
             }
             MessengerMsg::Announce => state.announce(),
+            MessengerMsg::MayAnnounce(permit) => state.send_announcements(permit),
+            MessengerMsg::MayWithdraw(permit) => {
+                state.send_withdrawals(permit);
+                state.withdraw_for_queues();
+            }
             MessengerMsg::Refresh => state.candidacies.refresh(),
             MessengerMsg::Retry => state.candidacies.retry(),
             MessengerMsg::Ranked(ranks) => state.candidacies.on_ranks(ranks),
@@ -200,7 +224,8 @@ impl Actor for Messenger {
             MessengerMsg::Unsubscribe { name, id } => state.readers.remove(&name, id),
             MessengerMsg::Received(message) => state.on_message(&message),
             MessengerMsg::Send { to, message } => state.send(to, message),
-            MessengerMsg::Candidates { name, done } => state.read_candidates(name, done),
+            MessengerMsg::Candidates { name, done } => state.read_candidates(name, Class::Ongoing, done),
+            MessengerMsg::CandidatesForQueue { name, done } => state.read_candidates(name, Class::Hold, done),
             MessengerMsg::ReadPlaces { places, done } => state.read_places(places, done),
             MessengerMsg::PlacesRead { places } => state.on_places_read(places),
             MessengerMsg::ExamineSharers { name, done } => state.examine_sharers(name, done),
@@ -234,6 +259,15 @@ impl MessengerState {
 
     /// Writes the candidacies that are new or due in one request, and then reads the ranks that are needed.
     fn announce(&mut self) {
+        if let Some(class) = self.candidacies.class_of_batch()
+            && let Some(permit) = self.announcement_wait.request(class)
+        {
+            self.send_announcements(permit);
+        }
+    }
+
+    fn send_announcements(&mut self, permit: Permit) {
+        self.announcement_wait.end();
         let (batch, entries) = self.candidacies.prepare_batch();
         if entries.is_empty() {
             return;
@@ -250,7 +284,7 @@ impl MessengerState {
         let task = self.calls.start(async move {
             let mut should_retry = false;
             if let Some((first, _)) = entries.first()
-                && let Err(error) = store.announce(&entries).await
+                && let Err(error) = store.announce_with(&entries, permit).await
             {
                 telemetry::roster_request_failed(&first.name, &error);
                 should_retry = error.retry() == Retry::Soon;
@@ -264,14 +298,38 @@ impl MessengerState {
 
     /// Removes an entry from its roster. The clean-up repeats a failure, because the stale entry of an exclusive
     /// waiter would block callers that want shared access.
-    fn withdraw(&mut self, Withdrawal { candidacy, ttl }: Withdrawal) {
+    fn withdraw(&mut self, withdrawal: Withdrawal) {
+        if withdrawal.is_for_queue && self.close_replies.is_empty() {
+            self.withdrawals.push(withdrawal);
+            return self.withdraw_for_queues();
+        }
         let store = self.store.clone();
         let store_client = self.store_client.clone();
         self.calls.start(async move {
-            let Err(error) = store.withdraw(&candidacy).await else { return };
-            telemetry::roster_request_failed(&candidacy.name, &error);
-            if error.retry() == Retry::Soon {
-                let _ = store_client.cast(StoreClientMsg::CleanUp(Box::new(Leftover::entry(candidacy, ttl))));
+            if let Err(error) = store.withdraw(&withdrawal.candidacy).await {
+                on_withdrawal_failed(&store_client, vec![withdrawal], &error);
+            }
+        });
+    }
+
+    fn withdraw_for_queues(&mut self) {
+        while !self.withdrawals.is_empty()
+            && let Some(permit) = self.withdrawal_wait.request(Class::Hold)
+        {
+            self.send_withdrawals(permit);
+        }
+    }
+
+    fn send_withdrawals(&mut self, permit: Permit) {
+        self.withdrawal_wait.end();
+        let count = self.withdrawals.len().min(MAX_WITHDRAWALS);
+        let batch: Vec<_> = self.withdrawals.drain(..count).collect();
+        let store = self.store.clone();
+        let store_client = self.store_client.clone();
+        self.calls.start(async move {
+            let entries: Vec<_> = batch.iter().map(|withdrawal| withdrawal.candidacy.clone()).collect();
+            if let Err(error) = store.withdraw_all(&entries, permit).await {
+                on_withdrawal_failed(&store_client, batch, &error);
             }
         });
     }
@@ -353,8 +411,8 @@ impl MessengerState {
         });
     }
 
-    fn read_candidates(&mut self, name: LeaseName, done: Reply<Option<Vec<Candidacy>>>) {
-        let store = self.store.clone();
+    fn read_candidates(&mut self, name: LeaseName, class: Class, done: Reply<Option<Vec<Candidacy>>>) {
+        let store = self.store.with_class(class);
         self.calls.start(async move {
             let roster = store.candidates(&name).await;
             done.send(match roster {
@@ -417,10 +475,12 @@ impl MessengerState {
 
     fn close(&mut self, done: Reply<()>) {
         self.stop_listening();
-        for withdrawal in self.candidacies.close() {
+        self.close_replies.push(done);
+        self.announcement_wait.end();
+        self.withdrawal_wait.end();
+        for withdrawal in self.candidacies.close().into_iter().chain(std::mem::take(&mut self.withdrawals)) {
             self.withdraw(withdrawal);
         }
-        self.close_replies.push(done);
         self.finish_closing();
     }
 
@@ -472,6 +532,18 @@ async fn read_ranks(
                 .into_iter()
                 .map(|id| (id, Rank::new(Arc::default(), usize::from(id.as_bytes()[0]) % RANDOM_RANKS)))
                 .collect()
+        }
+    }
+}
+
+/// Logs the failure, and hands the entries to the clean-up if a retry may help.
+fn on_withdrawal_failed(store_client: &ActorRef<StoreClientMsg>, batch: Vec<Withdrawal>, error: &StoreError) {
+    if let Some(first) = batch.first() {
+        telemetry::roster_request_failed(&first.candidacy.name, error);
+    }
+    if error.retry() == Retry::Soon {
+        for Withdrawal { candidacy, ttl, .. } in batch {
+            let _ = store_client.cast(StoreClientMsg::CleanUp(Box::new(Leftover::entry(candidacy, ttl))));
         }
     }
 }

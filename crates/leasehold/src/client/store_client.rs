@@ -25,6 +25,7 @@ pub(crate) use release::{PendingRelease, ReleaseRequest};
 pub(crate) use renewals::{LastSeen, RenewalEvent, RenewalJob};
 pub(crate) use tenure_id::TenureId;
 
+use super::admission::Class;
 use crate::{
     client::{
         admission::{Lane, UnsentRequest},
@@ -94,6 +95,8 @@ pub(crate) enum StoreClientMsg {
     Outranked { lease: LeaseName, replica: ReplicaId },
     /// Read a record. `within` is the minimum timeout; a slow server gets longer.
     Inspect { name: LeaseName, within: Duration, done: Reply<Result<LeaseRecord, StoreError>> },
+    /// Like `Inspect`, but waits as the requests of holds do.
+    InspectForQueue { name: LeaseName, done: Reply<Result<LeaseRecord, StoreError>> },
     /// Read a record with its sharers, without reusing a request in flight. The read has the timeout of a
     /// release.
     InspectAnew { name: LeaseName, done: Reply<Result<SharedRecord, StoreError>> },
@@ -207,7 +210,12 @@ impl Actor for StoreClient {
             StoreClientMsg::SendRenewals => in_flight.send_renewals(),
             StoreClientMsg::Release(request) => in_flight.release(request),
             StoreClientMsg::Outranked { lease, replica } => in_flight.on_outranked(lease, replica),
-            StoreClientMsg::Inspect { name, within, done } => in_flight.inspect(name, within, done),
+            StoreClientMsg::Inspect { name, within, done } => {
+                in_flight.inspect(name, within, Class::Ongoing, done)
+            }
+            StoreClientMsg::InspectForQueue { name, done } => {
+                in_flight.inspect(name, READ_WITHIN, Class::Hold, done)
+            }
             StoreClientMsg::InspectAnew { name, done } => in_flight.inspect_anew(name, done),
             StoreClientMsg::Inspected { name, answer } => in_flight.on_inspected(&name, &answer),
             StoreClientMsg::Drained => in_flight.on_drained(),

@@ -19,7 +19,7 @@ use super::{
 use crate::{
     client::{
         messenger::{AfterAnnounce, EntryLife, MessengerMsg, PlaceRecords},
-        store_client::{AcquireMode, READ_WITHIN, StoreClientMsg},
+        store_client::{AcquireMode, StoreClientMsg},
         watcher::LeaseWatch,
     },
     context::Context,
@@ -382,7 +382,7 @@ impl Runner {
     fn read_roster(&self, queue: &Queue) {
         let name = queue.choice.roster.clone();
         let done = Reply::new(self.handler(Arbiter::on_roster));
-        let _ = self.ctx.messenger.cast(MessengerMsg::Candidates { name, done });
+        let _ = self.ctx.messenger.cast(MessengerMsg::CandidatesForQueue { name, done });
     }
 
     fn read_record(&self, queue: &Queue, place: usize) {
@@ -391,7 +391,7 @@ impl Runner {
             Ok(record) => arbiter.on_record(now, place, &record, Source::Read),
             Err(error) => arbiter.on_unreadable_record(now, place, error),
         }));
-        let _ = self.ctx.store_client.cast(StoreClientMsg::Inspect { name, within: READ_WITHIN, done });
+        let _ = self.ctx.store_client.cast(StoreClientMsg::InspectForQueue { name, done });
     }
 
     fn read_places(&self, queue: &Queue) {

@@ -142,9 +142,12 @@ impl Backlog {
     }
 
     /// Returns the id of the caller whose turn it is.
-    fn next_id(&mut self, now: Instant) -> Option<u64> {
+    fn next_id(&mut self, now: Instant, is_probe: bool) -> Option<u64> {
         let later_lanes = self.lanes.range((Excluded(self.last_served), Unbounded));
-        let (lane, line) = later_lanes.chain(&self.lanes).next()?;
+        // A retry would likely meet the same broken shard again, and so show nothing about the others.
+        let skips_retries = is_probe && self.lanes.len() > 1;
+        let mut lanes = later_lanes.chain(&self.lanes);
+        let (lane, line) = lanes.find(|(lane, _)| !(skips_retries && **lane == Lane::Retries))?;
         self.last_served = *lane;
         let oldest = line.ids.first()?;
         let age = now - self.callers[oldest].since;
@@ -154,8 +157,8 @@ impl Backlog {
 
     /// Removes the next caller together with all others of its queue, oldest first, because the callers of
     /// one lease must be served in FIFO order.
-    pub(super) fn take_next(&mut self, now: Instant) -> Vec<Start> {
-        let Some(id) = self.next_id(now) else { return Vec::new() };
+    pub(super) fn take_next(&mut self, now: Instant, is_probe: bool) -> Vec<Start> {
+        let Some(id) = self.next_id(now, is_probe) else { return Vec::new() };
         let same_queue = self.callers[&id].queue.as_ref().and_then(|queue| self.by_queue.remove(queue));
         let ids = same_queue.unwrap_or_else(|| BTreeSet::from([id]));
         ids.into_iter().filter_map(|id| self.remove(id)).map(|caller| caller.start).collect()

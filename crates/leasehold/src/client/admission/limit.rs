@@ -4,7 +4,7 @@
 //! keep the latency of acquire requests at a target, which is long enough for full batches. If even a
 //! low limit misses the target, the store is slow or far, and the target rises.
 //!
-//! A long latency can have several causes, so it never lowers the limit below [`LOW_LIMIT`]. A timeout can,
+//! A long latency can have several causes, so it never lowers the limit below one. A timeout can,
 //! down to a fraction of a request, because then nobody is served anyway. That lets a large fleet back off.
 
 #[cfg(test)]
@@ -13,9 +13,9 @@ mod tests;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// The highest limit, which is also the initial one.
+/// The highest limit.
 pub(crate) const MAX_LIMIT: usize = 256;
-/// A long latency alone does not lower the limit below this.
+/// The lowest limit while the latency just misses the target. It shrinks as the latency grows, down to one.
 const LOW_LIMIT: f64 = 4.0;
 /// The lowest limit after timeouts.
 const MIN_LIMIT: f64 = 0.25;
@@ -24,9 +24,10 @@ const MIN_LIMIT: f64 = 0.25;
 const PROBE_INTERVAL: Duration = Duration::from_millis(500);
 /// This bounds how late a node notices the end of an outage.
 const MAX_PROBE_INTERVAL: Duration = Duration::from_secs(3);
-/// A limit of which less than half is used decays to this value, or to what [`IDLE_RATE`] requires if that is
-/// more. Otherwise a burst would flood the store before the first slow answer could lower the limit.
-const IDLE_LIMIT: f64 = 24.0;
+/// The initial limit. A limit of which less than half is used decays to this value, or to what [`IDLE_RATE`]
+/// requires if that is more. Otherwise a burst of many nodes would flood the store before the first slow
+/// answer could lower their limits.
+const IDLE_LIMIT: f64 = 8.0;
 /// The requests per second that an underused limit must still allow. This matters for a slow store, because
 /// the limit grows only with each round trip.
 const IDLE_RATE: f64 = 128.0;
@@ -51,6 +52,9 @@ const UNLOADED_LATENCY_MAX_AGE: Duration = Duration::from_secs(30);
 
 /// For about how long the usual rate of requests is remembered.
 const USUAL_RATE_MEMORY: Duration = Duration::from_secs(10);
+/// So many requests are left out of the usual rate. A few say little about it, and in a large fleet the errors
+/// of the nodes would add up to more than the store's capacity.
+const UNCOUNTED_REQUESTS: f64 = 4.0;
 /// The room that is kept for the usual rate, as a multiple of it.
 const USUAL_RATE_MARGIN: f64 = 1.25;
 
@@ -79,7 +83,7 @@ struct UsualRate {
 
 impl UsualRate {
     fn per_second(&self) -> f64 {
-        self.requests / self.seconds.max(1.0)
+        (self.requests - UNCOUNTED_REQUESTS).max(0.0) / self.seconds.max(1.0)
     }
 
     /// Counts a request, or else only leaves out the time since the previous one.
@@ -102,9 +106,8 @@ pub(super) struct ConcurrencyLimit {
     target: Duration,
     /// The moving average of the latency of successful requests. `None` before the first success.
     latency: Option<Duration>,
+    last_latency: Duration,
     usual_rate: UsualRate,
-    /// When the latest of the successful requests was sent.
-    last_sent: Option<Instant>,
     /// Since when requests have missed the target at a low limit.
     slow_since: Option<Instant>,
     /// The lowest latency since the target was last met or raised.
@@ -116,11 +119,11 @@ pub(super) struct ConcurrencyLimit {
 impl Default for ConcurrencyLimit {
     fn default() -> Self {
         Self {
-            limit: MAX_LIMIT as f64,
+            limit: IDLE_LIMIT,
             target: USUAL_TARGET,
             latency: None,
             usual_rate: UsualRate::default(),
-            last_sent: None,
+            last_latency: Duration::ZERO,
             slow_since: None,
             quickest_miss: Duration::MAX,
             unloaded: None,
@@ -150,14 +153,15 @@ impl ConcurrencyLimit {
     /// Returns the lowest limit while answers take `latency`. A node cannot tell a queue from a store that has
     /// become slower, so its usual load passes, and only the excess waits.
     fn low_limit(&self, latency: Duration) -> f64 {
-        LOW_LIMIT
-            .max(USUAL_RATE_MARGIN * self.usual_rate.per_second() * latency.max(self.target).as_secs_f64())
+        let latency = latency.max(self.target);
+        let for_usual_load = USUAL_RATE_MARGIN * self.usual_rate.per_second() * latency.as_secs_f64();
+        (LOW_LIMIT * self.target.div_duration_f64(latency)).max(for_usual_load).max(1.0)
     }
 
     /// Returns how often a caller is admitted although the limit does not allow it.
     pub(super) fn probe_interval(&self) -> Duration {
         // At a store that answers slowly, a fixed rate of probes from many nodes could exceed its capacity.
-        let interval = PROBE_INTERVAL.max(self.latency() * 2);
+        let interval = PROBE_INTERVAL.max(self.latency().max(self.last_latency) * 2);
         interval.div_f64(self.limit.min(1.0)).min(MAX_PROBE_INTERVAL)
     }
 
@@ -172,14 +176,7 @@ impl ConcurrencyLimit {
 
     /// Adapts the limit to a finished request. A failure counts only if it took longer than the target.
     pub(super) fn update(&mut self, now: Instant, sample: Sample) {
-        let sent = now - sample.latency;
-        // A queue delays all requests. So one that a much later request has overtaken has a cause of its own,
-        // such as a slow shard of the store.
-        if self.last_sent.is_some_and(|last| last - sent > sample.latency / 2) {
-            return;
-        }
         if sample.has_succeeded {
-            self.last_sent = self.last_sent.max(Some(sent));
             self.on_success(now, sample);
         } else if sample.latency > self.target.min(USUAL_TARGET) {
             self.on_timeout(sample);
@@ -213,6 +210,7 @@ impl ConcurrencyLimit {
             }
         };
         self.latency = Some(average);
+        self.last_latency = sample.latency;
         if sample.in_flight <= LOW_LIMIT {
             self.unloaded = Some((sample.latency, now));
         }

@@ -1,7 +1,8 @@
 //! Decides which request of a node may go next. It does no I/O, and reads no clock.
 //!
-//! Work that has begun only needs room below a fixed bound. New holds and retries need a *turn*: room below
-//! the adaptive [`ConcurrencyLimit`], or else an occasional probe. They wait for it in the [`Backlog`].
+//! Elections and groups only need room below a fixed bound. Holds that have begun need room below the adaptive
+//! [`ConcurrencyLimit`]. New holds and retries need a *turn*: room that those have left, or else an occasional
+//! probe. They wait for it in the [`Backlog`].
 
 #[cfg(test)]
 mod tests;
@@ -9,6 +10,7 @@ mod tests;
 use super::{
     backlog::{Backlog, Lane, Start},
     limit::{ConcurrencyLimit, MAX_LIMIT, Sample},
+    window::Window,
 };
 use leasehold_core::backoff::Backoff;
 use std::{collections::VecDeque, time::Duration};
@@ -34,23 +36,34 @@ const MAX_WASTE_SCORE: u32 = 32;
 /// What a request waits for, in the order of precedence. Renewals, first releases and the opening of watches
 /// wait for nothing, and are not counted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(in crate::client) enum Class {
+pub(crate) enum Class {
     /// An acquire request that carries a release. It is counted, but never waits.
     Urgent,
-    /// The requests of elections and groups, reads and roster entries. They wait for [`MAX_IN_FLIGHT`].
+    /// The requests of elections and groups, and other reads. They wait for [`MAX_IN_FLIGHT`].
     Ongoing,
-    /// The acquire request of a hold that has begun. It waits for [`MAX_LIMIT`].
-    Acquire,
+    /// The requests of holds that have begun, and of their queues. They wait for the limit, ahead of new holds.
+    Hold,
     /// A request that repeats a failed one, or cleans up after it. It waits for a turn, because otherwise each
     /// timeout would add load to a store that is late already.
     Retry,
+}
+
+/// What the end of a request says about the store.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Verdict {
+    /// Nothing. It was cancelled, or has had any answer but that of a successful acquire.
+    None,
+    /// An acquire request has succeeded. The limit adapts to its latency.
+    Acquired,
+    Unanswered,
 }
 
 /// The state of the node when a request was sent.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Sent {
     at: Instant,
-    /// The requests in flight, including this one.
+    number: u64,
+    /// The requests in the window, including this one.
     in_flight: usize,
     limit: f64,
 }
@@ -70,6 +83,8 @@ pub(super) struct State {
     /// Whether the task that serves the backlog is running. No newcomer is admitted past it.
     pub(super) has_task: bool,
     in_flight: usize,
+    /// Those of the requests in flight that count against the limit.
+    window: Window,
     /// How many requests have ended.
     ended: u64,
     /// The admitted callers that are about to make their first request.
@@ -79,8 +94,8 @@ pub(super) struct State {
     last_progress: Option<Instant>,
     /// The requests of [`Class::Ongoing`] that wait for room.
     ongoing: VecDeque<oneshot::Sender<Sent>>,
-    /// The requests of [`Class::Acquire`] that wait for room.
-    acquires: VecDeque<oneshot::Sender<Sent>>,
+    /// The requests of [`Class::Hold`] that wait for room.
+    holds: VecDeque<oneshot::Sender<Sent>>,
     /// Rises while more than a fifth of the answers are wasted. See [`WASTED_ANSWER_PENALTY`].
     waste_score: u32,
     /// Shortens the pause before the next probe, so that the nodes of a fleet do not send at the same moments.
@@ -95,12 +110,13 @@ impl State {
             backlog: Backlog::default(),
             has_task: false,
             in_flight: 0,
+            window: Window::default(),
             ended: 0,
             starting: 0,
             last_admission: None,
             last_progress: None,
             ongoing: VecDeque::new(),
-            acquires: VecDeque::new(),
+            holds: VecDeque::new(),
             waste_score: 0,
             probe_factor: 1.0,
             jitter: Backoff::new(Duration::ZERO, Duration::ZERO, seed),
@@ -109,10 +125,15 @@ impl State {
 
     fn has_room(&self, now: Instant, requests: usize) -> bool {
         let silence = match self.last_progress {
-            Some(at) if self.in_flight > 0 => now - at,
+            Some(at) if self.window.len() > 0 => now - at,
             _ => Duration::ZERO,
         };
-        self.limit.allows(requests, silence)
+        self.in_flight < MAX_LIMIT && self.limit.allows(requests, silence)
+    }
+
+    /// Returns whether a request of [`Class::Hold`] may go. One may even below a limit of one.
+    fn has_room_for_hold(&self) -> bool {
+        self.in_flight < MAX_LIMIT && (self.window.len() as f64) < self.limit.get()
     }
 
     /// Returns when the next turn is due, or `None` if it is due now. Also expires the reservations of callers
@@ -123,7 +144,7 @@ impl State {
             self.starting = 0;
         }
         // A hold can be both starting and unsent, so the two are not added.
-        if self.has_room(now, self.in_flight + self.starting.max(unsent)) {
+        if self.has_room(now, self.window.len() + self.starting.max(unsent)) {
             return None;
         }
         let probe_at = last + self.limit.probe_interval().mul_f64(self.probe_factor);
@@ -147,7 +168,7 @@ impl State {
             return false;
         }
         // A probe is always recorded, so that the next one has to wait.
-        let is_probe = !self.has_room(now, self.in_flight);
+        let is_probe = !self.has_room(now, self.window.len());
         let is_burst = self.starting > 0;
         if !is_burst || is_probe || makes_request() {
             self.on_admission(now);
@@ -162,7 +183,10 @@ impl State {
             return Step::Exit;
         }
         match (self.next_turn(now, unsent), self.last_admission) {
-            (None, _) => Step::Start(self.backlog.take_next(now)),
+            (None, _) => {
+                let is_probe = !self.has_room(now, self.window.len());
+                Step::Start(self.backlog.take_next(now, is_probe))
+            }
             (Some(_), Some(last)) if self.starting > 0 => Step::WaitUntil(last + RESERVATION_TIMEOUT),
             (Some(due), _) => Step::WaitUntil(due),
         }
@@ -174,7 +198,8 @@ impl State {
         let may_go = match class {
             Class::Urgent => true,
             Class::Ongoing => self.in_flight < MAX_IN_FLIGHT,
-            Class::Acquire => self.in_flight < MAX_LIMIT,
+            // The first request of a probe exceeds the limit.
+            Class::Hold => self.has_room_for_hold() || (self.starting > 0 && self.in_flight < MAX_LIMIT),
             Class::Retry => self.in_flight < MAX_IN_FLIGHT && self.try_admit(now, unsent, || true),
         };
         if !may_go {
@@ -187,9 +212,9 @@ impl State {
 
     /// Queues a request that has its turn or needs none. `room_tx` is told when it counts as sent.
     pub(super) fn wait_for_room(&mut self, now: Instant, class: Class, room_tx: oneshot::Sender<Sent>) {
-        debug_assert!(matches!(class, Class::Ongoing | Class::Acquire), "{class:?} does not wait for room");
-        if class == Class::Acquire {
-            self.acquires.push_back(room_tx);
+        debug_assert_ne!(class, Class::Urgent, "an urgent request never waits");
+        if class == Class::Hold {
+            self.holds.push_back(room_tx);
         } else {
             self.ongoing.push_back(room_tx);
         }
@@ -199,7 +224,7 @@ impl State {
     fn fill_room(&mut self, now: Instant) {
         while self.in_flight < MAX_IN_FLIGHT {
             let next = match self.ongoing.pop_front() {
-                None if self.in_flight < MAX_LIMIT => self.acquires.pop_front(),
+                None if self.has_room_for_hold() => self.holds.pop_front(),
                 next => next,
             };
             let Some(room_tx) = next else { break };
@@ -208,40 +233,47 @@ impl State {
             }
         }
         debug_assert!(self.ongoing.is_empty() || self.in_flight >= MAX_IN_FLIGHT, "room is left unused");
-        debug_assert!(self.acquires.is_empty() || self.in_flight >= MAX_LIMIT, "room is left unused");
+        debug_assert!(self.holds.is_empty() || !self.has_room_for_hold(), "room is left unused");
     }
 
-    const fn next_sent(&self, now: Instant) -> Sent {
-        Sent { at: now, in_flight: self.in_flight + 1, limit: self.limit.get() }
+    fn next_sent(&self, now: Instant) -> Sent {
+        Sent {
+            at: now,
+            number: self.window.next_number(),
+            in_flight: self.window.len() + 1,
+            limit: self.limit.get(),
+        }
     }
 
-    const fn on_send(&mut self, now: Instant) {
-        if self.in_flight == 0 {
+    fn on_send(&mut self, now: Instant) {
+        if self.window.len() == 0 {
             self.last_progress = Some(now);
         }
         self.starting = self.starting.saturating_sub(1);
         self.in_flight += 1;
+        self.window.push(now);
     }
 
-    /// Ends a request. If the limit is to learn from it, `verdict` says whether it has succeeded.
-    pub(super) fn on_end(&mut self, now: Instant, sent: Sent, verdict: Option<bool>) {
+    pub(super) fn on_end(&mut self, now: Instant, sent: Sent, verdict: Verdict) {
         debug_assert!(self.in_flight > 0, "a request has ended twice");
         self.in_flight -= 1;
         self.last_progress = Some(now);
-        if let Some(has_succeeded) = verdict {
+        let has_succeeded = verdict == Verdict::Acquired;
+        let has_counted = self.window.end(now, sent.number, has_succeeded);
+        if has_counted && verdict != Verdict::None {
             let sample = Sample {
                 latency: now - sent.at,
                 in_flight: sent.in_flight as f64,
                 limit: sent.limit,
-                in_flight_at_end: self.in_flight as f64,
+                in_flight_at_end: self.window.len() as f64,
                 has_succeeded,
                 has_backlog: self.has_task,
             };
             self.limit.update(now, sample);
         }
         self.ended += 1;
-        if self.ended.is_multiple_of(ACQUIRE_EVERY) {
-            let next = std::iter::from_fn(|| self.acquires.pop_front()).find(|room_tx| !room_tx.is_closed());
+        if self.ended.is_multiple_of(ACQUIRE_EVERY) && !self.ongoing.is_empty() {
+            let next = std::iter::from_fn(|| self.holds.pop_front()).find(|room_tx| !room_tx.is_closed());
             self.ongoing.extend(next);
         }
         self.fill_room(now);

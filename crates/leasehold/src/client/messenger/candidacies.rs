@@ -6,7 +6,7 @@
 
 use super::{MessengerMsg, Rank};
 use crate::{
-    client::{handle::StoreHandle, pauses::Pauses},
+    client::{admission::Class, handle::StoreHandle, pauses::Pauses},
     support::{alarm::Alarm, reply::Callback},
 };
 use leasehold_core::{AttemptId, Candidacy};
@@ -37,6 +37,7 @@ pub(super) struct Withdrawal {
     pub(super) candidacy: Candidacy,
     /// The ttl of the entry, after which retries are pointless.
     pub(super) ttl: Duration,
+    pub(super) is_for_queue: bool,
 }
 
 /// This replica's candidacies, and when to announce each. The messenger sends the requests.
@@ -45,6 +46,8 @@ pub(super) struct Candidacies {
     entries: HashMap<AttemptId, Entry>,
     /// The candidacies to announce now.
     queued: Vec<AttemptId>,
+    /// Whether one of those is an election's, so that the batch must not wait as holds do.
+    has_queued_election: bool,
     /// When each candidacy must be refreshed.
     due: BTreeSet<(Instant, AttemptId)>,
     /// The announcements in flight, by batch number.
@@ -96,9 +99,15 @@ struct Entry {
     state: State,
     /// Whether the last read of the roster showed no candidate ahead.
     is_first: bool,
+    /// Whether an announcement has been sent, so that the store may have the entry.
+    was_sent: bool,
 }
 
 impl Entry {
+    const fn is_for_queue(&self) -> bool {
+        matches!(self.after_announce, AfterAnnounce::Notify(_))
+    }
+
     /// Returns the entry's ttl in the store: twice its refresh interval, so that one refresh may fail.
     fn ttl(&self) -> Duration {
         self.interval * 2
@@ -107,7 +116,7 @@ impl Entry {
     /// Converts the entry into the request that removes it from the store.
     fn into_withdrawal(self) -> Withdrawal {
         let ttl = self.ttl();
-        Withdrawal { candidacy: self.candidacy, ttl }
+        Withdrawal { is_for_queue: self.is_for_queue(), candidacy: self.candidacy, ttl }
     }
 }
 
@@ -137,6 +146,7 @@ impl Candidacies {
             messenger: messenger.clone(),
             entries: HashMap::new(),
             queued: Vec::new(),
+            has_queued_election: false,
             due: BTreeSet::new(),
             batches: HashMap::new(),
             last_batch: 0,
@@ -170,6 +180,7 @@ impl Candidacies {
                 after_announce,
                 state: State::Queued,
                 is_first: false,
+                was_sent: false,
             },
         );
         self.enqueue(id);
@@ -178,13 +189,15 @@ impl Candidacies {
     /// Schedules an announcement. The candidacies that are queued before the messenger handles `Announce`
     /// share one request.
     fn enqueue(&mut self, id: AttemptId) {
-        if self.queued.is_empty() {
+        let is_first_to_hurry = !self.has_queued_election && !self.entries[&id].is_for_queue();
+        self.has_queued_election |= is_first_to_hurry;
+        if self.queued.is_empty() || is_first_to_hurry {
             let _ = self.messenger.cast(MessengerMsg::Announce);
         }
         self.queued.push(id);
     }
 
-    /// Removes a candidacy, and returns the withdrawal that the caller must send. If the candidacy is being
+    /// Removes a candidacy, and returns the withdrawal that the caller must send, if any. If the candidacy is being
     /// announced, returns `None` and leaves the withdrawal to [`Self::on_announced`].
     pub(super) fn leave(&mut self, id: AttemptId) -> Option<Withdrawal> {
         let entry = self.entries.remove(&id)?;
@@ -199,7 +212,7 @@ impl Candidacies {
                 }
             }
         }
-        Some(entry.into_withdrawal())
+        entry.was_sent.then(|| entry.into_withdrawal())
     }
 
     /// Removes all candidacies, and returns their withdrawals. Announcements in flight are aborted, because a
@@ -224,16 +237,27 @@ impl Candidacies {
         })
     }
 
+    /// Returns what the next batch waits for, or `None` if nothing is queued.
+    pub(super) const fn class_of_batch(&mut self) -> Option<Class> {
+        if self.queued.is_empty() {
+            self.has_queued_election = false;
+            return None;
+        }
+        Some(if self.has_queued_election { Class::Ongoing } else { Class::Hold })
+    }
+
     /// Marks the queued candidacies as being announced, and adapts the short-lived ones to the store's
     /// latency. Returns the number of the new batch, and the candidacies with their ttls. The caller sends
     /// them, and passes the task to [`Self::start_batch`].
     pub(super) fn prepare_batch(&mut self) -> (u64, Vec<(Candidacy, Duration)>) {
+        self.has_queued_election = false;
         self.last_batch += 1;
         let batch = self.last_batch;
         let short_interval = MIN_REFRESH_INTERVAL.max(self.min_ttl / 2).max(self.latency * LATENCY_FACTOR);
         let announcements = self.queued.iter().filter_map(|id| {
             let entry = self.entries.get_mut(id)?;
             entry.state = State::Announcing(batch);
+            entry.was_sent = true;
             if entry.life == EntryLife::Short {
                 entry.interval = short_interval.min(entry.longest_interval);
             }

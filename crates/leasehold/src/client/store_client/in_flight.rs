@@ -90,7 +90,7 @@ impl InFlight {
         let short_timeout_store = args.store.with_min_limit(MIN_TIMEOUT);
         let shared = Shared {
             client: me.clone(),
-            retry_store: short_timeout_store.for_retries(),
+            retry_store: short_timeout_store.with_class(Class::Retry),
             short_timeout_store,
             store: args.store,
             floors: args.floors,
@@ -130,7 +130,7 @@ impl InFlight {
             AcquireMode::After(..) => Class::Urgent,
             AcquireMode::Candidate { .. } => Class::Ongoing,
             _ if is_repeat || has_failed => Class::Retry,
-            _ => Class::Acquire,
+            _ => Class::Hold,
         };
         let attempt = call.request.attempt;
         let mut pending = PendingAcquire {
@@ -322,6 +322,7 @@ impl InFlight {
         &mut self,
         name: LeaseName,
         within: Duration,
+        class: Class,
         done: Reply<Result<LeaseRecord, StoreError>>,
     ) {
         let callers = self.inspecting.entry(name.clone()).or_default();
@@ -331,7 +332,7 @@ impl InFlight {
             // request serves them all. The watch reports later changes.
             return;
         }
-        let store = self.shared.store.with_min_limit(within);
+        let store = self.shared.store.with_min_limit(within).with_class(class);
         let me = self.me.clone();
         self.spawn(async move {
             let answer = store.inspect(&name).await;
@@ -341,7 +342,7 @@ impl InFlight {
 
     /// Reads a lease with its sharers, without reusing a read in flight.
     pub(super) fn inspect_anew(&mut self, name: LeaseName, done: Reply<Result<SharedRecord, StoreError>>) {
-        let store = self.shared.short_timeout_store.clone();
+        let store = self.shared.short_timeout_store.with_class(Class::Hold);
         self.spawn(async move { done.send(store.inspect_shared(&name).await) });
     }
 

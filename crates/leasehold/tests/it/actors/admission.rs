@@ -1,6 +1,6 @@
 //! More callers than the store can serve at once. The test cluster has whole peaks.
 
-use super::stage::{MS, SECOND, Stage, leads, obeys};
+use super::stage::{MS, SECOND, Stage, leads, name_of, obeys};
 use futures_util::{FutureExt, future::join_all};
 use leasehold::{HoldError, Node, Stopped, store::Verb};
 use leasehold_testkit::{Fault, steps::ok};
@@ -17,6 +17,8 @@ use tokio::{
 
 /// More than a node has in flight.
 const CROWD: usize = 300;
+/// More than a new node admits at once, but few enough for its second round.
+const SMALL_CROWD: usize = 12;
 
 fn call(node: &Node, name: String, wait: Duration) -> JoinHandle<Result<(), HoldError>> {
     let lease = node.lease(name).wait(wait);
@@ -24,14 +26,10 @@ fn call(node: &Node, name: String, wait: Duration) -> JoinHandle<Result<(), Hold
 }
 
 /// A node whose requests take so long, with more callers than it admits.
-async fn crowded_node(stage: &Stage, latency: Duration) -> Node {
+async fn crowded_node(stage: &Stage, latency: Duration, callers: usize) -> Node {
     let node = stage.node("a").await;
     stage.faults.always(Verb::Acquire, Fault::Slow(latency));
-    for number in 0..CROWD {
-        // The last ones come when the others are in flight, and so stay in the backlog.
-        if number == CROWD - 20 {
-            sleep(MS).await;
-        }
+    for number in 0..callers {
         call(&node, format!("crowd/{number}"), 60 * SECOND);
     }
     sleep(MS).await;
@@ -41,7 +39,7 @@ async fn crowded_node(stage: &Stage, latency: Duration) -> Node {
 #[tokio::test(start_paused = true)]
 async fn a_caller_that_leaves_before_its_turn_costs_no_request() {
     let stage = Stage::new();
-    let node = crowded_node(&stage, SECOND).await;
+    let node = crowded_node(&stage, SECOND, CROWD).await;
     let leases =
         [node.lease("a"), node.lease("b").try_once(), node.lease("c").shared(), node.lease("d").and("e")];
     let calls = join_all(leases.map(|lease| lease.hold(|_| async {})));
@@ -54,7 +52,7 @@ async fn a_caller_that_leaves_before_its_turn_costs_no_request() {
 #[tokio::test(start_paused = true)]
 async fn a_caller_in_the_backlog_costs_no_task_and_needs_no_runtime() {
     let stage = Stage::new();
-    let node = crowded_node(&stage, SECOND).await;
+    let node = crowded_node(&stage, SECOND, CROWD).await;
     let tasks = Handle::current().metrics().num_alive_tasks();
     let mut call = pin!(node.lease("l").wait(30 * SECOND).acquire());
     std::thread::scope(|scope| {
@@ -67,7 +65,7 @@ async fn a_caller_in_the_backlog_costs_no_task_and_needs_no_runtime() {
 #[tokio::test(start_paused = true)]
 async fn a_caller_in_the_backlog_that_is_not_polled_does_not_delay_a_shutdown() {
     let stage = Stage::new();
-    let node = crowded_node(&stage, SECOND).await;
+    let node = crowded_node(&stage, SECOND, CROWD).await;
     let mut call = pin!(node.lease("l").acquire());
     assert!(call.as_mut().now_or_never().is_none());
     assert_eq!(node.shutdown(20 * SECOND).await, Stopped::Clean);
@@ -77,18 +75,31 @@ async fn a_caller_in_the_backlog_that_is_not_polled_does_not_delay_a_shutdown() 
 #[tokio::test(start_paused = true)]
 async fn a_caller_in_the_backlog_that_is_not_polled_is_not_served_after_its_wait() {
     let stage = Stage::new();
-    let node = crowded_node(&stage, 4 * SECOND).await;
+    let node = crowded_node(&stage, 4 * SECOND, CROWD).await;
+    // These take the probes of the lane.
+    let ahead = ["a", "b", "c", "d"].map(|name| call(&node, name.into(), SECOND));
+    sleep(MS).await;
     let mut call = pin!(node.lease("l").wait(SECOND).hold(|_| async {}));
     assert!(call.as_mut().now_or_never().is_none());
     sleep(60 * SECOND).await;
+    join_all(ahead).await;
     assert!(matches!(call.await, Err(HoldError::NotAcquired { .. })));
-    assert_eq!(stage.faults.count(Verb::Acquire), CROWD as u64);
+    assert_eq!(node.store_handle().inspect(&name_of("l")).await.unwrap().counter, None);
+}
+
+#[tokio::test(start_paused = true)]
+async fn quick_reads_do_not_hide_slow_writes() {
+    let stage = Stage::new();
+    let _node = crowded_node(&stage, 4 * SECOND, CROWD).await;
+    sleep(3 * SECOND).await;
+    let requests = stage.faults.count(Verb::Acquire);
+    assert!(requests < 20, "{requests} requests before the first answer");
 }
 
 #[tokio::test(start_paused = true)]
 async fn callers_whose_wait_is_over_take_no_turn_in_the_backlog() {
     let stage = Stage::new();
-    let node = crowded_node(&stage, 4 * SECOND).await;
+    let node = crowded_node(&stage, 4 * SECOND, SMALL_CROWD).await;
     let mut calls: Vec<_> =
         (0..2_000).map(|n| Box::pin(node.lease(format!("x{n}")).try_once().acquire())).collect();
     assert!(calls.iter_mut().all(|call| call.now_or_never().is_none()));
@@ -101,7 +112,7 @@ async fn callers_whose_wait_is_over_take_no_turn_in_the_backlog() {
 async fn a_shutdown_waits_for_a_hold_in_the_backlog_that_a_term_of_another_node_needs() {
     let stage = Stage::new();
     let outer = stage.sound("b").await.lease("outer").acquire().await.unwrap();
-    let node = crowded_node(&stage, SECOND).await;
+    let node = crowded_node(&stage, SECOND, CROWD).await;
     let hold = tokio::spawn(node.lease("l").for_term(outer.term()).hold(|_| async {}));
     sleep(MS).await;
     assert_eq!(node.shutdown(20 * SECOND).await, Stopped::Clean);
@@ -146,7 +157,7 @@ async fn an_unsent_request_is_dropped_and_an_election_goes_ahead_of_it() {
 #[tokio::test(start_paused = true)]
 async fn a_caller_that_was_not_admitted_knows_that_it_holds_nothing() {
     let stage = Stage::new();
-    let node = crowded_node(&stage, 5 * SECOND).await;
+    let node = crowded_node(&stage, 5 * SECOND, CROWD).await;
     let begun = Instant::now();
     // These are ahead in the same lanes, and so get the probes.
     for number in 0..20 {
@@ -166,7 +177,7 @@ async fn a_caller_that_was_not_admitted_knows_that_it_holds_nothing() {
 #[tokio::test(start_paused = true)]
 async fn the_callers_of_one_name_keep_their_order_while_others_give_up() {
     let stage = Stage::new();
-    let node = crowded_node(&stage, 400 * MS).await;
+    let node = crowded_node(&stage, 400 * MS, CROWD).await;
     let order = Arc::<Mutex<Vec<u32>>>::default();
     let holds = (0..5).map(|number| {
         let order = order.clone();

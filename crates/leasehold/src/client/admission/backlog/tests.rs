@@ -20,21 +20,21 @@ fn four_callers() -> (Backlog, Instant) {
 fn a_hasty_caller_does_not_change_the_order_of_older_ones() {
     let (mut backlog, begun) = four_callers();
     backlog.give_up(begun + 4 * SECOND, 4);
-    assert_eq!(backlog.next_id(begun + 4 * SECOND), Some(1));
+    assert_eq!(backlog.next_id(begun + 4 * SECOND, false), Some(1));
 }
 
 #[test]
 fn the_newest_goes_first_if_the_oldest_is_likely_to_leave() {
     let (mut backlog, begun) = four_callers();
     backlog.give_up(begun + 4 * SECOND, 1);
-    assert_eq!(backlog.next_id(begun + 4 * SECOND), Some(4));
+    assert_eq!(backlog.next_id(begun + 4 * SECOND, false), Some(4));
 }
 
 #[test]
 fn a_caller_that_outwaits_those_who_left_goes_first() {
     let (mut backlog, begun) = four_callers();
     backlog.give_up(begun + 4 * SECOND, 1);
-    assert_eq!(backlog.next_id(begun + 6 * SECOND), Some(2), "I19");
+    assert_eq!(backlog.next_id(begun + 6 * SECOND, false), Some(2), "I19");
 }
 
 #[test]
@@ -43,6 +43,15 @@ fn lanes_are_served_in_rotation() {
     let now = begun + 4 * SECOND;
     let urgent = push(&mut backlog, now, Lane::of_hold(1, SECOND));
     let retry = push(&mut backlog, now, Lane::Retries);
-    let turns = [(); 4].map(|()| backlog.next_id(now));
+    let turns = [(); 4].map(|()| backlog.next_id(now, false));
     assert_eq!(turns, [1, urgent, retry, 1].map(Some));
+}
+
+#[test]
+fn a_retry_probes_only_if_no_new_hold_waits() {
+    let (mut backlog, now) = (Backlog::default(), Instant::now());
+    let retry = push(&mut backlog, now, Lane::Retries);
+    assert_eq!(backlog.next_id(now, true), Some(retry));
+    let hold = push(&mut backlog, now, LANE);
+    assert_eq!([(); 2].map(|()| backlog.next_id(now, true)), [Some(hold); 2]);
 }

@@ -17,26 +17,52 @@ fn unsent_requests_count_against_limit() {
         }
         now += RESERVATION_TIMEOUT;
     }
-    assert_eq!(unsent, MAX_LIMIT);
+    assert_eq!(unsent, state.limit.get() as usize);
     assert!(state.try_admit(now, 0, || true));
 }
 
 #[test]
 fn holds_leave_room_for_elections() {
     let (mut state, now) = (State::new(0), Instant::now());
-    assert_eq!(send_all(&mut state, now, Class::Acquire).len(), MAX_LIMIT);
+    let mut in_flight = VecDeque::from(send_all(&mut state, now, Class::Hold));
+    for _ in 0..2 * MAX_LIMIT {
+        state.on_end(now, in_flight.pop_front().unwrap(), Verdict::Acquired);
+        in_flight.extend(send_all(&mut state, now, Class::Hold));
+    }
+    assert_eq!(in_flight.len(), MAX_LIMIT);
     assert_eq!(send_all(&mut state, now, Class::Ongoing).len(), MAX_IN_FLIGHT - MAX_LIMIT);
+}
+
+#[test]
+fn requests_that_were_overtaken_take_no_room() {
+    let (mut state, begun) = (State::new(0), Instant::now());
+    let hanging = send_all(&mut state, begun, Class::Hold);
+    let later = state.try_send(begun + SECOND, Class::Ongoing, 0).unwrap();
+    let now = begun + SECOND + SECOND / 100;
+    state.on_end(now, later, Verdict::Acquired);
+    assert!(send_all(&mut state, now, Class::Hold).len() >= hanging.len());
+}
+
+#[test]
+fn the_timeout_of_a_request_that_was_overtaken_leaves_the_limit_alone() {
+    let (mut state, begun) = (State::new(0), Instant::now());
+    let limit = state.limit.get();
+    let hanging = state.try_send(begun, Class::Hold, 0).unwrap();
+    let later = state.try_send(begun + SECOND, Class::Ongoing, 0).unwrap();
+    state.on_end(begun + SECOND, later, Verdict::Acquired);
+    state.on_end(begun + 2 * SECOND, hanging, Verdict::Unanswered);
+    assert!(state.limit.get() >= limit);
 }
 
 #[test]
 fn a_waiter_that_has_left_takes_no_room() {
     let (mut state, now) = (State::new(0), Instant::now());
-    let sent = send_all(&mut state, now, Class::Acquire);
+    let sent = send_all(&mut state, now, Class::Hold);
     let (room_tx, mut room_rx) = oneshot::channel();
-    state.wait_for_room(now, Class::Acquire, oneshot::channel().0);
-    state.wait_for_room(now, Class::Acquire, room_tx);
+    state.wait_for_room(now, Class::Hold, oneshot::channel().0);
+    state.wait_for_room(now, Class::Hold, room_tx);
     assert!(room_rx.try_recv().is_err());
-    state.on_end(now, sent[0], None);
+    state.on_end(now, sent[0], Verdict::None);
     assert!(room_rx.try_recv().is_ok());
 }
 
@@ -47,7 +73,7 @@ fn a_store_that_never_answers_gets_few_retries() {
     let mut late_requests = 0;
     for now in (0..6_000).map(|step| begun + SECOND * step / 100) {
         while let Some(sent) = in_flight.pop_front_if(|sent: &mut Sent| now - sent.at >= 2 * SECOND) {
-            state.on_end(now, sent, Some(false));
+            state.on_end(now, sent, Verdict::Unanswered);
         }
         let sent = send_all(&mut state, now, Class::Retry);
         if now - begun >= 30 * SECOND {
@@ -63,9 +89,9 @@ fn endless_reads_do_not_starve_a_hold() {
     let (mut state, now) = (State::new(0), Instant::now());
     let sent = send_all(&mut state, now, Class::Ongoing);
     let (room_tx, mut room_rx) = oneshot::channel();
-    state.wait_for_room(now, Class::Acquire, room_tx);
+    state.wait_for_room(now, Class::Hold, room_tx);
     for read in &sent[..ACQUIRE_EVERY as usize] {
-        state.on_end(now, *read, None);
+        state.on_end(now, *read, Verdict::None);
         send_all(&mut state, now, Class::Ongoing);
     }
     assert!(room_rx.try_recv().is_ok(), "I19");

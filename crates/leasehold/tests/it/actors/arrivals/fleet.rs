@@ -34,6 +34,11 @@ impl Callers {
     pub(super) const ORDERS: Self =
         Self { names: None, wait: Duration::from_secs(2), timeout: Duration::from_secs(600) };
 
+    /// Returns the number of the name that the call with this number wants.
+    pub(super) fn name_of(self, call: u32) -> u32 {
+        self.names.map_or(call, |names| call % names)
+    }
+
     pub(super) async fn hold(self, lease: Lease) -> bool {
         let hold = lease.wait(self.wait).hold_scoped(async |_| {
             sleep(MS).await;
@@ -78,7 +83,7 @@ impl Fleet {
     pub(super) async fn offer(&self, callers: Callers, rate: u32, length: Duration) -> Vec<Call> {
         let call = |node: &Node| {
             let number = self.calls.fetch_add(1, Relaxed);
-            let lease = node.lease(format!("order/{}", callers.names.map_or(number, |names| number % names)));
+            let lease = node.lease(format!("order/{}", callers.name_of(number)));
             let begun = Instant::now();
             async move { Call { number, begun, is_served: callers.hold(lease).await } }
         };

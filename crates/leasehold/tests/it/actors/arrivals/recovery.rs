@@ -13,14 +13,14 @@ use tokio::time::{Instant, sleep};
 /// In holds of new names a second.
 const CAPACITY: u32 = 45;
 const RECOVERY: Duration = Duration::from_secs(5);
-/// The bound for a [crowded](Scene::is_crowded) store.
-const SLOW_RECOVERY: Duration = Duration::from_secs(30);
 
 #[derive(Debug, Clone, Copy)]
 enum Trouble {
     /// So many times the capacity, for 10 s.
     Peak(u32),
     Stall(Duration),
+    /// For 10 s, a third of the names take so long. Calls for the others must not fail at all.
+    SlowPart(Duration),
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -42,16 +42,27 @@ const TEN_NODES: Scene = Scene {
     trouble: Trouble::Peak(2),
 };
 
+const fn is_in_slow_part(name: u32) -> bool {
+    name % 3 == 1
+}
+
 impl Scene {
     fn of_seed(seed: u64) -> Self {
         let rng = &mut StdRng::seed_from_u64(seed);
+        let troubles = [
+            Trouble::Peak(2),
+            Trouble::Peak(10),
+            Trouble::Stall(8 * SECOND),
+            Trouble::SlowPart(SECOND),
+            Trouble::SlowPart(3_600 * SECOND),
+        ];
         Self {
             nodes: *[3, 10, 30].choose(rng).unwrap(),
             names: *[None, Some(1), Some(20)].choose(rng).unwrap(),
             capacity: CAPACITY,
             time_limit: *[TimeLimit::OfRedis, TimeLimit::OfEtcd].choose(rng).unwrap(),
             distance: *[MS, 30 * MS].choose(rng).unwrap(),
-            trouble: *[Trouble::Peak(2), Trouble::Peak(10), Trouble::Stall(8 * SECOND)].choose(rng).unwrap(),
+            trouble: *troubles.choose(rng).unwrap(),
         }
     }
 
@@ -64,39 +75,43 @@ impl Scene {
         }
     }
 
-    /// Returns whether the first few requests of all nodes together take the store longer than its time limit.
-    const fn is_crowded(self) -> bool {
-        let is_contended = self.names.is_some();
-        match self.trouble {
-            Trouble::Stall(_) => false,
-            Trouble::Peak(factor) if factor >= 10 => self.nodes >= 30 || (self.nodes >= 10 && is_contended),
-            Trouble::Peak(_) => self.nodes >= 300 || (self.nodes >= 30 && is_contended),
-        }
-    }
-
     async fn check_recovery(self) {
-        let bound = if self.is_crowded() { SLOW_RECOVERY } else { RECOVERY };
         let stage = Stage::new();
         let server = Server::new(&stage, Some(3 * self.capacity), self.time_limit);
         server.set_distance(move |_| self.distance);
         let fleet = Fleet::start(&stage, server, self.nodes).await;
+        // A node takes its first answer for the distance of the store.
+        for (at, node) in fleet.nodes.iter().enumerate() {
+            assert!(Callers::ORDERS.hold(node.lease(format!("first/{at}"))).await);
+        }
         let callers = Callers { names: self.names, ..Callers::ORDERS };
         let (extra_rate, length) = match self.trouble {
             Trouble::Peak(factor) => (factor * self.capacity - self.usual_rate(), 10 * SECOND),
             Trouble::Stall(length) => (0, length),
+            Trouble::SlowPart(_) => (0, 10 * SECOND),
         };
         let before = 5 * SECOND;
         let over_at = Instant::now() + before + length;
         let trouble = async {
             sleep(before).await;
-            if let Trouble::Stall(length) = self.trouble {
-                fleet.server.stall(length).await;
+            match self.trouble {
+                Trouble::Peak(_) => {}
+                Trouble::Stall(length) => fleet.server.stall(length).await,
+                Trouble::SlowPart(delay) => fleet.server.set_distance(move |name| {
+                    let number = name.strip_prefix("order/").map(|number| number.parse().unwrap());
+                    let is_slow = Instant::now() < over_at && number.is_some_and(is_in_slow_part);
+                    if is_slow { delay } else { self.distance }
+                }),
             }
             fleet.offer(callers, extra_rate, length).await
         };
-        let usual = fleet.offer(callers, self.usual_rate(), before + length + bound + 10 * SECOND);
+        let usual = fleet.offer(callers, self.usual_rate(), before + length + RECOVERY + 10 * SECOND);
         let (usual, extra) = tokio::join!(usual, trouble);
 
+        if matches!(self.trouble, Trouble::SlowPart(_)) {
+            let healthy = usual.iter().filter(|call| !is_in_slow_part(callers.name_of(call.number)));
+            assert_eq!(failed(healthy), 0, "I21: healthy names have failed in {self:?}");
+        }
         let last_failure = usual.iter().filter(|call| !call.is_served).map(|call| call.begun).max();
         let recovery = last_failure.map_or(Duration::ZERO, |at| at.saturating_duration_since(over_at));
         let served = extra.len() - failed(&extra);
@@ -104,10 +119,9 @@ impl Scene {
         println!(
             "{self:?}: {served} extra calls served, recovery in {recovery:?}, leader kept: {has_leader}"
         );
-        assert!(recovery <= bound, "I20: calls failed {recovery:?} after the trouble in {self:?}");
+        assert!(recovery <= RECOVERY, "I20: calls failed {recovery:?} after the trouble in {self:?}");
         // A stall of most of a ttl may cost a term.
-        let may_lose_term =
-            matches!(self.trouble, Trouble::Stall(_)) || (self.is_crowded() && self.names.is_some());
+        let may_lose_term = matches!(self.trouble, Trouble::Stall(_));
         assert!(has_leader || may_lose_term, "I21: a term was lost in {self:?}");
     }
 }
@@ -133,6 +147,9 @@ scenes! {
     thirty_nodes_with_twenty_names_recover_from_a_high_peak:
         Scene { nodes: 30, names: Some(20), trouble: Trouble::Peak(10), ..TEN_NODES },
     thirty_nodes_with_one_name_recover_from_a_peak: Scene { nodes: 30, names: Some(1), ..TEN_NODES },
+    thirty_nodes_with_one_name_recover_from_a_high_peak:
+        Scene { nodes: 30, names: Some(1), trouble: Trouble::Peak(10), ..TEN_NODES },
+    ten_nodes_serve_healthy_names_beside_a_dead_part: Scene { trouble: Trouble::SlowPart(3_600 * SECOND), ..TEN_NODES },
     extended_three_hundred_nodes_recover_from_a_peak:
         Scene { nodes: 300, capacity: 150, time_limit: TimeLimit::OfEtcd, ..TEN_NODES },
 }
@@ -161,8 +178,6 @@ async fn extended_many_seeded_fleets_recover() {
 async fn a_batch_of_patient_holds_on_each_node_ends_in_time() {
     let stage = Stage::new();
     let fleet = Fleet::start(&stage, Server::new(&stage, Some(3 * CAPACITY), TimeLimit::OfRedis), 10).await;
-    // A node that has never asked begins with the highest limit.
-    fleet.offer(Callers::ORDERS, CAPACITY / 2, 15 * SECOND).await;
     let begun = Instant::now();
     let patient = Callers { wait: 600 * SECOND, timeout: 70 * SECOND, ..Callers::ORDERS };
     let holds = (0..600).map(|at| patient.hold(fleet.nodes[at % 10].lease(format!("batch/{at}"))));
