@@ -14,10 +14,18 @@ use tokio::time::sleep;
 
 /// After this time, the driver gives up a request to a silent store.
 const TIMEOUT: Duration = Duration::from_secs(3);
+/// The names that [`LinkState::SlowInPart`] affects begin with this.
+pub(crate) const SLOW_PREFIX: &str = "slow/";
 
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum LinkState {
-    Up { latency: Duration },
+    Up {
+        latency: Duration,
+    },
+    /// Only requests for some names take so long. They time out if that is too long.
+    SlowInPart {
+        latency: Duration,
+    },
     Refusing,
     Silent,
 }
@@ -36,9 +44,18 @@ pub(crate) struct Link<T> {
 
 /// Returns when a request has reached the store.
 async fn send(state: &watch::Receiver<LinkState>) -> Result<(), DriverError> {
-    let state = *state.borrow();
+    send_for(state, None).await
+}
+
+async fn send_for(state: &watch::Receiver<LinkState>, key: Option<&Key>) -> Result<(), DriverError> {
+    let is_slow = key.is_some_and(|key| key.group.starts_with(SLOW_PREFIX));
+    let state = match *state.borrow() {
+        LinkState::SlowInPart { .. } if !is_slow => LinkState::HEALTHY,
+        LinkState::SlowInPart { latency } if latency > TIMEOUT => LinkState::Silent,
+        state => state,
+    };
     match state {
-        LinkState::Up { latency } => {
+        LinkState::Up { latency } | LinkState::SlowInPart { latency } => {
             sleep(latency).await;
             Ok(())
         }
@@ -69,7 +86,7 @@ impl Driver for Link<MemoryDriver> {
     }
 
     async fn get(&self, keys: &[Key]) -> Vec<Found> {
-        match send(&self.state).await {
+        match send_for(&self.state, keys.first()).await {
             Ok(()) => self.remote.get(keys).await,
             Err(error) => vec![Err(error); keys.len()],
         }
@@ -81,7 +98,7 @@ impl Driver for Link<MemoryDriver> {
     }
 
     async fn compare_and_swap(&self, swaps: &[Swap]) -> Vec<Result<Swapped, DriverError>> {
-        match send(&self.state).await {
+        match send_for(&self.state, swaps.first().map(|swap| &swap.key)).await {
             Ok(()) => self.remote.compare_and_swap(swaps).await,
             Err(error) => vec![Err(error); swaps.len()],
         }
@@ -112,7 +129,7 @@ impl Subscription for Link<MemorySubscription> {
     async fn next(&mut self) -> Result<Event, DriverError> {
         let event = self.remote.next().await?;
         match *self.state.borrow() {
-            LinkState::Up { .. } => Ok(event),
+            LinkState::Up { .. } | LinkState::SlowInPart { .. } => Ok(event),
             LinkState::Refusing | LinkState::Silent => Err(DriverError::refused(StoreErrorKind::Unreachable)),
         }
     }

@@ -6,6 +6,7 @@
 //! |---|---|
 //! | `leaders` | the grid of elections and shards |
 //! | `locks` | the grid of holds |
+//! | `arrivals` | the grid of calls at a slow store |
 //! | `scenario` | a named scenario, and how it is selected and run |
 //! | `process` | a node that can crash |
 //! | `link` | the way from a node to the store, with its latency and outages |
@@ -14,6 +15,7 @@
 //! | `accepted` | the list of figures that may be worse |
 
 mod accepted;
+mod arrivals;
 mod compare;
 mod leaders;
 mod link;
@@ -49,6 +51,7 @@ fn main() -> Result<()> {
 fn run(patterns: &[String]) -> Result<()> {
     let mut scenarios = leaders::scenarios();
     scenarios.extend(locks::scenarios());
+    scenarios.extend(arrivals::scenarios());
     print!("{}", scenario::run_all(&scenario::select(scenarios, patterns)?)?);
     Ok(())
 }

@@ -21,6 +21,7 @@ mod firewalls;
 mod forced;
 mod handoffs;
 mod healing;
+mod narrow_link;
 mod network;
 mod pause;
 mod queues;
