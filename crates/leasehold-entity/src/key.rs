@@ -20,6 +20,27 @@
 //! * A *receipt* is the stored reply of a call, which answers its retries.
 //! * A call is *parked* while its caller has too many unread replies.
 //! * A *lineage* is a chain of changes that build on each other: if one is rejected, so are all later ones.
+//!
+//! # The path of a turn
+//! Files are named from this crate's `src`. Calls, messages, timers, results and alarms all take this path.
+//!
+//! | step | files |
+//! |---|---|
+//! | the kind is checked to belong to this store and this group, at the start and every 2 s | `api/host.rs`, `shard/lease_store.rs`, `shard/assignment.rs` |
+//! | a term claims its owner row before any read, so a former owner's write is either seen or refused | `shard.rs`, `commit/owner.rs` |
+//! | the call gets an id, and is repeated while its outcome is unknown | `api/proxy.rs`, `key/call_id.rs` |
+//! | the key chooses its next work | `key/machine.rs` |
+//! | it takes room, and then reads its state, and the receipt of a repeated call | `key/driver/room.rs`, `key/cache.rs`, `commit/budget.rs` |
+//! | a state that comes from the database is compared with its type | `api/reading.rs`, `api/refused.rs`, `api/dropped.rs` |
+//! | the handler runs, from JSON to JSON, one step after the other | `key/driver.rs`, `key/steps.rs`, `api/runner.rs` |
+//! | a new state is compared too, and keeps the blank fields that its type lacks | `api/writing.rs`, `api/kept.rs` |
+//! | the turn is submitted, and the next one may begin | `key/machine.rs` |
+//! | kinds, sorts of work and shards share the next batch, which shrinks if it fails or is slow | `commit/queue.rs`, `commit/limit.rs` |
+//! | the batch is committed | `commit/batcher.rs`, `database/postgres/sql/commits.sql`, `database/sqlite.rs` |
+//! | the same statement appends the entries of histories | `database/history.rs`, `append_history` in that SQL |
+//! | the reply and the events leave | `key/after_commit.rs` |
+//! | after a rejection, a row that has caused it counts a failure; the key then forgets its state, and its queued calls begin anew | `Key::end`, `Key::submit_recovery` and `Key::restart` in `key/machine.rs` |
+//! | any error but a rejection ends the owner, and with it the term | `Shard::watch_claim` in `shard.rs` |
 
 mod after_commit;
 mod cache;

@@ -66,7 +66,7 @@
 #![cfg_attr(not(any(feature = "sqlite", feature = "postgres")), allow(dead_code))]
 
 // A request passes through the layers `api`, `key`, `shard`, `commit` and `database`. No layer imports an
-// earlier one. `ARCHITECTURE.md` has the map.
+// earlier one. The headers of `key.rs` and `shard.rs` follow a turn and a message through them.
 mod api;
 mod commit;
 mod database;

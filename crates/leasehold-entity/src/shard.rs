@@ -9,6 +9,19 @@
 //!
 //! The submodules hold what the shards of a kind share, such as the search for stored work that is due.
 //! *Turns* (runs of an entity's handler) happen in the layer above, which this one reaches through [`Keys`].
+//!
+//! # The path of a message
+//! Files are named from this crate's `src`. Timers and tasks are rows of the same table, with a name.
+//!
+//! | step | files |
+//! |---|---|
+//! | a turn or a checkpoint collects it, and its receiver is checked to exist and have room | `api/outbox.rs`, `commit/destinations.rs` |
+//! | the sender's commit inserts it | `database/postgres/sql/commits.sql`, `database/sqlite/messages.rs` |
+//! | that commit, a hint or a search wakes the receiver; a task first waits for a place | `shard/search.rs`, `shard/places.rs` |
+//! | beside a backlog, a second search lets the newest messages pass | `shard/newest.rs` |
+//! | the key waits in line for room, and gets a ticket | `shard/due.rs` |
+//! | it reads a page, starts its tasks, and runs a turn for each other row, whose commit deletes it | `key/driver/pages.rs`, `key/page.rs`, `key/task_run.rs` |
+//! | after a crash, a row that may be the cause is judged, and then marked around each step | `Key::judge` in `key/machine.rs`, `shard/probation.rs` |
 
 mod assignment;
 mod due;

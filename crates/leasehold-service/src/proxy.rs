@@ -5,6 +5,20 @@
 //!            │  └──► Client   where that replica is, and a `Pool` of connections to each process
 //!            └─────► Route    a term that was found open; calls and events use it until it fails
 //! ```
+//!
+//! # The path of a call
+//! Files are named from this crate's `src`.
+//!
+//! | step | files |
+//! |---|---|
+//! | the proxy watches the lease, looks up the holder's address, and waits until its term is open | `proxy/leases.rs`, `proxy/client.rs`, `proxy/target.rs` |
+//! | the request is sent, and again only if it is known not to be delivered | `proxy.rs`, `proxy/link.rs`, `proxy/payload.rs`, `proxy/pool.rs` |
+//! | while the connection is silent, new calls wait, and another is dialled | `wire/liveness.rs`, `proxy/pool.rs`, `proxy/target.rs` |
+//! | it joins the stream to that process, unless an earlier release cannot take it there | `proxy/stream.rs`, `wire/stream.rs`, `server/stream.rs` |
+//! | it goes in parts when the link has room, and so does its reply | `wire/outbox.rs`, `wire/window.rs` |
+//! | events take the same way, in a line of their own | `server/events.rs`, `proxy/events.rs` |
+//! | the term admits it, ahead of any `Quiesce` | `server/grpc.rs`, `server.rs`, `server/admission.rs` |
+//! | it waits in line until the actor is free, or is refused; a call to an entity waits only for its key | `server/line.rs` |
 
 mod client;
 mod events;
