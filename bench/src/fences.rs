@@ -1,6 +1,7 @@
 //! A write behind a fence, beside the same write without one.
 
 mod http;
+#[cfg(feature = "unreleased")]
 pub(crate) mod opened;
 mod postgres;
 mod redis;

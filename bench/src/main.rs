@@ -168,6 +168,7 @@ fn measure(parts: &[&str]) -> anyhow::Result<Table> {
             "bytes" => entities::bytes::run(&mut table)?,
             "check" => check::run(&mut table),
             "fenced" => fenced::run(&mut table)?,
+            #[cfg(feature = "unreleased")]
             "opened" => fences::opened::run(&mut table)?,
             "fences" => fences::run(&mut table)?,
             "scale" => scale::run(&mut table, "sqlite", 100_000)?,

@@ -63,7 +63,10 @@ pub(crate) fn released_benchmarks(release: &Release, build: &[&str]) -> Result<P
     // Both releases must have the same profile. The lock file is the release's, and gains what the benchmarks
     // need.
     let config = crate::root().join(".cargo/config.toml");
-    crate::step::run(release::cargo(&source, &products).args(build).arg("--config").arg(config))?;
+    let mut cargo = release::cargo(&source, &products);
+    // The default feature has the parts that a release cannot compile.
+    cargo.args(build).arg("--no-default-features").arg("--config").arg(config);
+    crate::step::run(&mut cargo)?;
     Ok(products)
 }
 
