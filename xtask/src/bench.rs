@@ -102,7 +102,7 @@ pub(crate) fn compare(arguments: &[String]) -> Result<bool> {
 
 /// The step `scenarios` of `release`.
 pub(crate) fn check_scenarios() -> Result<Verdict> {
-    compat::with_history(|| scenarios::compare(&[compat::LAST], &[]))
+    compat::with_history(|| scenarios::compare(&[compat::LAST], &["*"]))
 }
 
 fn compare_timed_parts(release: &Release, parts: &[&str]) -> Result<()> {

@@ -11,6 +11,7 @@
 //! | `macos` | a step of `release`: the code for macOS, checked by the compiler |
 //! | `windows` | a step of `release`: the libraries for Windows, tested under Wine |
 //! | `compat` | the comparison with earlier releases |
+//! | `cache` | the programs and figures of earlier releases, kept outside of `target` |
 //! | `fix` | the mutating twin: what a machine can repair |
 //! | `test` | the tiers of tests, their times, and the closing line with the counts |
 //! | `features` | one set of features for the quick tests, and one for all others |
@@ -25,6 +26,7 @@
 
 mod bench;
 mod book;
+mod cache;
 mod chaos;
 mod check;
 mod circles;

@@ -1,4 +1,4 @@
-//! Earlier releases: their source and their programs, below `target/compat`.
+//! Earlier releases: their source, below `target/compat`, and their programs, in the cache.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -6,7 +6,7 @@ use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 
-use crate::step;
+use crate::{cache, step};
 
 /// A release, by its commit.
 #[derive(Debug)]
@@ -138,14 +138,32 @@ impl Release {
         Ok(source)
     }
 
-    /// Builds its programs, and returns the path of `leasehold`, even if that is none of them. They are
-    /// beside it, or there in `examples`.
+    /// Builds its programs unless the cache has them, and returns the path of `leasehold`, even if that is
+    /// none of them. They are beside it, or there in `examples`.
     pub(super) fn program(&self) -> Result<PathBuf> {
-        let source = self.source()?;
+        let mut added = Vec::new();
         for (ours, theirs) in self.added {
-            let (text, copy) = (fs::read(crate::root().join(ours)).context(*ours)?, source.join(theirs));
+            added.push((*theirs, fs::read(crate::root().join(ours)).context(*ours)?));
+        }
+        let name = format!("programs-{:.7}", self.commit);
+        let entry = cache::entry(&name, (self.commit, self.targets, &added), |entry| {
+            let built = self.build(&added)?;
+            fs::create_dir(entry.join("examples"))?;
+            for program in self.program_paths() {
+                fs::copy(built.join(&program), entry.join(&program)).context(program)?;
+            }
+            Ok(())
+        })?;
+        Ok(entry.join("leasehold"))
+    }
+
+    /// Adds files to its source, builds its programs, and returns their folder.
+    fn build(&self, added: &[(&str, Vec<u8>)]) -> Result<PathBuf> {
+        let source = self.source()?;
+        for (path, text) in added {
+            let copy = source.join(path);
             // A file that is written again is compiled again.
-            if fs::read(&copy).ok().as_ref() != Some(&text) {
+            if fs::read(&copy).ok().as_ref() != Some(text) {
                 fs::create_dir_all(copy.parent().context("a file has a folder")?)?;
                 fs::write(copy, text)?;
             }
@@ -156,7 +174,12 @@ impl Release {
                 .args(["build", "--locked", "--workspace"])
                 .args(self.targets.split(' ')),
         )?;
-        Ok(products.join("debug/leasehold"))
+        Ok(products.join("debug"))
+    }
+
+    /// Where cargo puts its programs, below the folder of the profile.
+    fn program_paths(&self) -> impl Iterator<Item = String> {
+        self.targets.split(' ').map(|target| target.replace("--bin=", "").replace("--example=", "examples/"))
     }
 }
 
