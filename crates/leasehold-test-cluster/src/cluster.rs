@@ -98,6 +98,25 @@ impl Cluster {
     /// # Panics
     /// If the cluster would exceed 200 replicas, or if a `main` has not succeeded after two simulated minutes
     /// without a new fault.
+    ///
+    /// # Example
+    /// `Counter` is an entity that replies to `Increment` with its new count. The examples of the other
+    /// methods use it too, with this `serve`.
+    ///
+    /// ```
+    #[doc = include_str!("cluster/counter.txt")]
+    /// async fn serve(replica: Replica) -> Result<Entities<Msg>, BoxError> {
+    ///     let group = replica.node.shards("counters", 2);
+    ///     Ok(replica.serve_entities(group, replica.storage.host::<Counter>(())).await?)
+    /// }
+    ///
+    /// leasehold_test_cluster::run(0..1, async |cluster| {
+    ///     cluster.start(2, serve).await;
+    ///     let ada = cluster.network.entities::<Msg>("counters", 2)?.key("ada");
+    ///     assert_eq!(call!(ada, Msg::Increment)?, 1);
+    ///     Ok(())
+    /// });
+    /// ```
     pub async fn start<T: 'static>(
         &self,
         replicas: usize,
@@ -135,6 +154,35 @@ impl Cluster {
     ///
     /// # Panics
     /// If there is no replica, or if the work ends before the first fault.
+    ///
+    /// # Example
+    /// ```
+    #[doc = include_str!("cluster/counter.txt")]
+    /// # async fn serve(replica: Replica) -> Result<Entities<Msg>, BoxError> {
+    /// #     let group = replica.node.shards("counters", 2);
+    /// #     Ok(replica.serve_entities(group, replica.storage.host::<Counter>(())).await?)
+    /// # }
+    /// # use std::time::Duration;
+    /// # use tokio::time::sleep;
+    /// leasehold_test_cluster::run(0..1, async |cluster| { // A real test needs 20 seeds or more.
+    ///     cluster.start(2, serve).await;
+    ///     let ada = cluster.network.entities::<Msg>("counters", 2)?.key("ada");
+    ///
+    ///     let work = async {
+    ///         for request in 0..20 {
+    ///             // A call that fails may have counted, so its repetitions have the same id.
+    ///             let ada = ada.once(format!("request-{request}"));
+    ///             while call!(ada, Msg::Increment).is_err() {
+    ///                 sleep(Duration::from_secs(1)).await;
+    ///             }
+    ///             sleep(Duration::from_secs(3)).await;
+    ///         }
+    ///     };
+    ///     cluster.with_faults(work).await;
+    ///     assert_eq!(call!(ada, Msg::Increment)?, 21, "a call was lost or doubled");
+    ///     Ok(())
+    /// });
+    /// ```
     pub async fn with_faults<T>(&self, work: impl Future<Output = T>) -> T {
         let faults_before = self.world.fault_count.get();
         let rounds = async {
@@ -208,6 +256,26 @@ impl Cluster {
     ///
     /// # Panics
     /// If there is no such replica.
+    ///
+    /// # Example
+    /// ```
+    #[doc = include_str!("cluster/counter.txt")]
+    /// # async fn serve(replica: Replica) -> Result<Entities<Msg>, BoxError> {
+    /// #     let group = replica.node.shards("counters", 2);
+    /// #     Ok(replica.serve_entities(group, replica.storage.host::<Counter>(())).await?)
+    /// # }
+    /// leasehold_test_cluster::run(0..1, async |cluster| {
+    ///     cluster.start(2, serve).await;
+    ///     let ada = cluster.network.entities::<Msg>("counters", 2)?.key("ada");
+    ///     assert_eq!(call!(ada, Msg::Increment)?, 1);
+    ///
+    ///     cluster.crash("r1").await;
+    ///     cluster.crash("r2").await;
+    ///     cluster.restart("r2").await;
+    ///     assert_eq!(call!(ada, Msg::Increment)?, 2, "a confirmed call was lost");
+    ///     Ok(())
+    /// });
+    /// ```
     pub async fn crash(&self, replica: impl AsRef<str>) {
         self.take_down(self.host(replica.as_ref()), Kind::Crash { with_host: false }).await;
     }
@@ -231,6 +299,28 @@ impl Cluster {
     ///
     /// # Panics
     /// If there is no such replica.
+    ///
+    /// # Example
+    /// ```
+    #[doc = include_str!("cluster/counter.txt")]
+    /// # async fn serve(replica: Replica) -> Result<Entities<Msg>, BoxError> {
+    /// #     let group = replica.node.shards("counters", 2);
+    /// #     Ok(replica.serve_entities(group, replica.storage.host::<Counter>(())).await?)
+    /// # }
+    /// # use std::time::Duration;
+    /// leasehold_test_cluster::run(0..1, async |cluster| {
+    ///     cluster.start(2, serve).await;
+    ///     let ada = cluster.network.entities::<Msg>("counters", 2)?.key("ada");
+    ///     assert_eq!(call!(ada, Msg::Increment)?, 1);
+    ///
+    ///     // The pause outlasts the leases of r1, so r2 takes over its shards.
+    ///     let pause = cluster.pause("r1", Duration::from_secs(20));
+    ///     let ((), count) = tokio::join!(pause, ada.ask(Msg::Increment));
+    ///     assert_eq!(count?, 2);
+    ///     assert_eq!(call!(ada, Msg::Increment)?, 3, "r1 has used its old state");
+    ///     Ok(())
+    /// });
+    /// ```
     pub async fn pause(&self, replica: impl AsRef<str>, length: Duration) {
         let pause = self.world.begin_scripted(self.host(replica.as_ref()), Kind::Pause);
         sleep(length).await;
@@ -256,6 +346,27 @@ impl Cluster {
     ///
     /// # Panics
     /// Like [`restart`](Self::restart).
+    ///
+    /// # Example
+    /// ```
+    #[doc = include_str!("cluster/counter.txt")]
+    /// # async fn serve(replica: Replica) -> Result<Entities<Msg>, BoxError> {
+    /// #     let group = replica.node.shards("counters", 2);
+    /// #     Ok(replica.serve_entities(group, replica.storage.host::<Counter>(())).await?)
+    /// # }
+    /// # let serve_v2 = serve;
+    /// leasehold_test_cluster::run(0..1, async |cluster| {
+    ///     cluster.start(2, serve).await;
+    ///     let ada = cluster.network.entities::<Msg>("counters", 2)?.key("ada");
+    ///     assert_eq!(call!(ada, Msg::Increment)?, 1);
+    ///
+    ///     cluster.roll_out(["r1"], serve_v2).await; // r1 runs your next version, and r2 the old one.
+    ///     assert_eq!(call!(ada, Msg::Increment)?, 2);
+    ///     cluster.roll_out(["r2"], serve_v2).await;
+    ///     assert_eq!(call!(ada, Msg::Increment)?, 3);
+    ///     Ok(())
+    /// });
+    /// ```
     pub async fn roll_out<T: 'static>(
         &self,
         replicas: impl IntoIterator<Item = impl AsRef<str>>,

@@ -306,6 +306,41 @@ impl<E: Entity> Turn<E> {
     /// A receiver is full when 10,000 messages are queued for it, or 1,000,000 for its kind. A call whose
     /// handler sends to a full receiver fails with [`Overloaded`](leasehold_service::Reason::Overloaded), and
     /// has no effect.
+    ///
+    /// # Example
+    /// ```
+    /// # use leasehold_entity::{TestEntity, prelude::*};
+    /// # use serde::{Deserialize, Serialize};
+    /// # #[derive(Serialize, Deserialize)]
+    /// # enum Msg { Transfer(String, u64), Credit(u64) }
+    /// # protocol!(Msg, name = "account");
+    /// # #[derive(Default, Serialize, Deserialize)]
+    /// # struct Account { balance: u64 }
+    /// # impl Entity for Account {
+    /// #     const KIND: &str = "account";
+    /// #     type Protocol = Msg;
+    /// #     type Shared = ();
+    /// async fn handle(&mut self, message: Msg, turn: &mut Turn<Self>) -> Result<(), BoxError> {
+    ///     match message {
+    ///         Msg::Transfer(to, amount) => {
+    ///             self.balance = self.balance.checked_sub(amount).ok_or("the balance is too low")?;
+    ///             // The debit and the message are committed together, so no crash loses the money.
+    ///             turn.send::<Account>(to, Msg::Credit(amount));
+    ///         }
+    ///         Msg::Credit(amount) => self.balance += amount,
+    ///     }
+    ///     Ok(())
+    /// }
+    /// # }
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> Result<(), BoxError> {
+    /// # let mut ada = TestEntity::new("ada", ()).with_state(&Account { balance: 10 });
+    /// # ada.tell(Msg::Transfer("bob".into(), 7)).await?;
+    /// # assert!(ada.tell(Msg::Transfer("bob".into(), 7)).await.is_err());
+    /// # assert!(matches!(&ada.take_messages::<Account>()[..], [(to, Msg::Credit(7))] if to == "bob"));
+    /// # Ok(())
+    /// # }
+    /// ```
     pub fn send<To: Entity>(&mut self, key: impl AsRef<str>, message: To::Protocol) {
         let body = message_body::<To>(&{ message }, &self.setup.mismatches);
         self.effects.outbox.push::<To>(key.as_ref(), None, body);
@@ -317,6 +352,43 @@ impl<E: Entity> Turn<E> {
     ///
     /// A timer is never early, and can be a second late. If its turn fails, it fires again, with a pause that
     /// grows from 1 s to 5 minutes. The limits are those of [`send`](Self::send).
+    ///
+    /// # Example
+    /// ```
+    /// # use leasehold_entity::{TestEntity, prelude::*};
+    /// # use serde::{Deserialize, Serialize};
+    /// # use std::time::Duration;
+    /// # #[derive(Serialize, Deserialize)]
+    /// # enum Msg { Issue, Overdue, Paid }
+    /// # protocol!(Msg, name = "invoice");
+    /// # #[derive(Default, Serialize, Deserialize)]
+    /// # struct Invoice { is_overdue: bool }
+    /// # impl Entity for Invoice {
+    /// #     const KIND: &str = "invoice";
+    /// #     type Protocol = Msg;
+    /// #     type Shared = ();
+    /// async fn handle(&mut self, message: Msg, turn: &mut Turn<Self>) -> Result<(), BoxError> {
+    ///     match message {
+    ///         Msg::Issue => turn.timer("due", Duration::from_hours(14 * 24), Msg::Overdue),
+    ///         Msg::Overdue => self.is_overdue = true,
+    ///         Msg::Paid => {
+    ///             self.is_overdue = false;
+    ///             turn.cancel("due"); // `Overdue` cannot arrive after this turn.
+    ///         }
+    ///     }
+    ///     Ok(())
+    /// }
+    /// # }
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> Result<(), BoxError> {
+    /// # let mut invoice = TestEntity::<Invoice>::new("17", ());
+    /// # invoice.tell(Msg::Issue).await?;
+    /// # assert_eq!(invoice.timer("due"), Some(Duration::from_hours(14 * 24)));
+    /// # invoice.tell(Msg::Paid).await?;
+    /// # assert_eq!(invoice.timer("due"), None);
+    /// # Ok(())
+    /// # }
+    /// ```
     pub fn timer(&mut self, name: impl AsRef<str>, delay: Duration, message: E::Protocol) {
         let named_row =
             NamedRow { name: name.as_ref(), due: Due::After(delay.min(LONGEST_DELAY)), task: None };
@@ -336,6 +408,54 @@ impl<E: Entity> Turn<E> {
 
     /// Starts a task after the commit, and replaces the timer or task of that name. This turn fails if `T`
     /// was not [registered](crate::Host::task). The limits are those of [`timer`](Self::timer).
+    ///
+    /// # Example
+    /// ```
+    /// # use leasehold_entity::{TestEntity, prelude::*};
+    /// # use serde::{Deserialize, Serialize};
+    /// # #[derive(Serialize, Deserialize)]
+    /// # enum Msg { Pay(u64), Charged }
+    /// # protocol!(Msg, name = "order");
+    /// # #[derive(Default, Serialize, Deserialize)]
+    /// # struct Order { has_charge: bool, is_paid: bool }
+    /// # #[derive(Serialize, Deserialize)]
+    /// # struct Charge { cents: u64 }
+    /// # impl Task for Charge {
+    /// #     const KIND: &str = "charge";
+    /// #     type Entity = Order;
+    /// #     async fn run(self, _: &Run<Order>) -> Result<Msg, BoxError> { Ok(Msg::Charged) }
+    /// # }
+    /// # impl Entity for Order {
+    /// #     const KIND: &str = "order";
+    /// #     type Protocol = Msg;
+    /// #     type Shared = ();
+    /// async fn handle(&mut self, message: Msg, turn: &mut Turn<Self>) -> Result<(), BoxError> {
+    ///     match message {
+    ///         // A second start would be a second task, with another idempotency key.
+    ///         Msg::Pay(_) if self.has_charge => {}
+    ///         Msg::Pay(cents) => {
+    ///             self.has_charge = true;
+    ///             turn.start("payment", Charge { cents });
+    ///         }
+    ///         // The task returns this message. It has no sender if a caller has forged it.
+    ///         Msg::Charged if turn.sender() == Some((Self::KIND, turn.key())) => self.is_paid = true,
+    ///         Msg::Charged => return Err("only the task reports a payment".into()),
+    ///     }
+    ///     Ok(())
+    /// }
+    /// # }
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> Result<(), BoxError> {
+    /// # let mut order = TestEntity::<Order>::new("17", ());
+    /// # order.tell(Msg::Pay(350)).await?;
+    /// # order.tell(Msg::Pay(1)).await?;
+    /// # assert_eq!(order.task::<Charge>("payment").unwrap().cents, 350);
+    /// # assert!(order.tell(Msg::Charged).await.is_err());
+    /// # order.finish_task("payment", Msg::Charged).await?;
+    /// # assert!(order.state().unwrap().is_paid);
+    /// # Ok(())
+    /// # }
+    /// ```
     pub fn start<T: Task<Entity = E>>(&mut self, name: impl AsRef<str>, task: T) {
         if !self.setup.can_start::<T>() {
             let why = format!("the task `{}` is not registered: add it with `Host::task`", T::KIND);
@@ -356,6 +476,36 @@ impl<E: Entity> Turn<E> {
     /// Sends an event to the [subscribers](crate::EntityRef::subscribe) of this key, after the commit. Events
     /// are not stored. The turn fails if its events have more than 1 MiB in all. Each event counts as its
     /// JSON plus 256 bytes.
+    ///
+    /// # Example
+    /// ```
+    /// # use leasehold_entity::{TestEntity, prelude::*};
+    /// # use serde::{Deserialize, Serialize};
+    /// # #[derive(Serialize, Deserialize)]
+    /// # enum Msg { Bid(u64) }
+    /// # protocol!(Msg, name = "auction", event = u64);
+    /// # #[derive(Default, Serialize, Deserialize)]
+    /// # struct Auction { highest: u64 }
+    /// # impl Entity for Auction {
+    /// #     const KIND: &str = "auction";
+    /// #     type Protocol = Msg;
+    /// #     type Shared = ();
+    /// async fn handle(&mut self, Msg::Bid(cents): Msg, turn: &mut Turn<Self>) -> Result<(), BoxError> {
+    ///     if cents > self.highest {
+    ///         self.highest = cents;
+    ///         turn.publish(&cents); // The protocol declares `event = u64`.
+    ///     }
+    ///     Ok(())
+    /// }
+    /// # }
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> Result<(), BoxError> {
+    /// # let mut auction = TestEntity::<Auction>::new("lot-7", ());
+    /// # for cents in [5, 3, 8] { auction.tell(Msg::Bid(cents)).await?; }
+    /// # assert_eq!(auction.take_events(), [5, 8]);
+    /// # Ok(())
+    /// # }
+    /// ```
     pub fn publish(&mut self, event: &<E::Protocol as Protocol>::Event) {
         self.effects.publish(serde_json::to_vec(event));
     }
@@ -365,6 +515,34 @@ impl<E: Entity> Turn<E> {
     ///
     /// The turn fails if its kind [keeps](crate::Host::keep_history) no history, if the value cannot be read
     /// again from its JSON, or if its values have more than 256 KiB in all.
+    ///
+    /// # Example
+    /// ```
+    /// # use leasehold_entity::{TestEntity, prelude::*};
+    /// # use serde::{Deserialize, Serialize};
+    /// # #[derive(Serialize, Deserialize)]
+    /// # enum Msg { SetPrice(u64) }
+    /// # protocol!(Msg, name = "product");
+    /// # #[derive(Default, Serialize, Deserialize)]
+    /// # struct Product { price: u64 }
+    /// # impl Entity for Product {
+    /// #     const KIND: &str = "product";
+    /// #     type Protocol = Msg;
+    /// #     type Shared = ();
+    /// async fn handle(&mut self, Msg::SetPrice(cents): Msg, turn: &mut Turn<Self>) -> Result<(), BoxError> {
+    ///     turn.record(&(self.price, cents)); // the old price, and the new one
+    ///     self.price = cents;
+    ///     Ok(())
+    /// }
+    /// # }
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> Result<(), BoxError> {
+    /// # let mut product = TestEntity::new("tea", ()).with_state(&Product { price: 300 });
+    /// # product.tell(Msg::SetPrice(350)).await?;
+    /// # assert_eq!(product.history::<(u64, u64)>()[0].values, [(300, 350)]);
+    /// # Ok(())
+    /// # }
+    /// ```
     pub fn record<V: Serialize + DeserializeOwned>(&mut self, value: &V) {
         let json = match self.setup.keep_history {
             Some(_) => to_json("recorded value", value),
@@ -376,6 +554,42 @@ impl<E: Entity> Turn<E> {
     /// Sets the one alarm of this entity, and replaces an earlier one. The delay is counted from the commit,
     /// by the database's clock. More than 100 years count as 100 years. Each process looks for due alarms
     /// once a second.
+    ///
+    /// # Example
+    /// ```
+    /// # use leasehold_entity::{TestEntity, prelude::*};
+    /// # use serde::{Deserialize, Serialize};
+    /// # use std::time::Duration;
+    /// # #[derive(Serialize, Deserialize)]
+    /// # enum Msg { Visit(String) }
+    /// # protocol!(Msg, name = "session");
+    /// # #[derive(Default, Serialize, Deserialize)]
+    /// # struct Session { last_page: String }
+    /// # impl Entity for Session {
+    /// #     const KIND: &str = "session";
+    /// #     type Protocol = Msg;
+    /// #     type Shared = ();
+    /// async fn handle(&mut self, Msg::Visit(page): Msg, turn: &mut Turn<Self>) -> Result<(), BoxError> {
+    ///     self.last_page = page;
+    ///     turn.alarm_in(Duration::from_mins(30)); // Each visit postpones the end of the session.
+    ///     Ok(())
+    /// }
+    ///
+    /// async fn alarm(&mut self, turn: &mut Turn<Self>) -> Result<(), BoxError> {
+    ///     turn.delete();
+    ///     Ok(())
+    /// }
+    /// # }
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> Result<(), BoxError> {
+    /// # let mut session = TestEntity::<Session>::new("ada", ());
+    /// # session.tell(Msg::Visit("/cart".into())).await?;
+    /// # assert_eq!(session.alarm(), Some(Duration::from_mins(30)));
+    /// # session.run_alarm().await?;
+    /// # assert!(session.state().is_none());
+    /// # Ok(())
+    /// # }
+    /// ```
     pub fn alarm_in(&mut self, delay: Duration) {
         self.effects.alarm = AlarmChange::Set(delay.min(LONGEST_DELAY));
     }
@@ -421,6 +635,43 @@ impl<E: Entity> Turn<E> {
     ///
     /// # Errors
     /// If those turns may not have been committed. The handler should propagate the error.
+    ///
+    /// # Example
+    /// ```
+    /// # use leasehold_entity::{TestEntity, prelude::*};
+    /// # use serde::{Deserialize, Serialize};
+    /// # #[derive(Serialize, Deserialize)]
+    /// # enum Msg { MailStatement }
+    /// # protocol!(Msg, name = "account");
+    /// # #[derive(Default, Serialize, Deserialize)]
+    /// # struct Account { balance: u64 }
+    /// # #[derive(Clone, Default)]
+    /// # struct Mailer(std::sync::Arc<std::sync::Mutex<Vec<u64>>>);
+    /// # impl Mailer {
+    /// #     async fn send_statement(&self, balance: u64, _: &str) -> Result<(), BoxError> {
+    /// #         Ok(self.0.lock().unwrap().push(balance))
+    /// #     }
+    /// # }
+    /// # impl Entity for Account {
+    /// #     const KIND: &str = "account";
+    /// #     type Protocol = Msg;
+    /// #     type Shared = Mailer;
+    /// async fn handle(&mut self, Msg::MailStatement: Msg, turn: &mut Turn<Self>) -> Result<(), BoxError> {
+    ///     turn.committed().await?; // Before this, the balance may include a deposit that is never committed.
+    ///     let call = turn.call_id().ok_or("only a caller can ask for a statement")?;
+    ///     let idempotency_key = format!("{}/{:?}/{call}", Self::KIND, turn.key());
+    ///     turn.shared().send_statement(self.balance, &idempotency_key).await
+    /// }
+    /// # }
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> Result<(), BoxError> {
+    /// # let mailer = Mailer::default();
+    /// # let mut ada = TestEntity::new("ada", mailer.clone()).with_state(&Account { balance: 10 });
+    /// # ada.tell(Msg::MailStatement).await?;
+    /// # assert_eq!(*mailer.0.lock().unwrap(), [10]);
+    /// # Ok(())
+    /// # }
+    /// ```
     pub async fn committed(&self) -> Result<(), BoxError> {
         let Some(owner) = &self.owner else { return Ok(()) };
         let _guard = CommitWaitGuard::new(&self.lineage);

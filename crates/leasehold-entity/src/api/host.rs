@@ -41,22 +41,7 @@ const ROSTER_TTL: Duration = Duration::from_secs(15);
 /// `Counter` is the entity of the [crate's example](crate).
 ///
 /// ```
-/// # use leasehold_entity::prelude::*;
-/// # #[derive(serde::Serialize, serde::Deserialize)]
-/// # enum Msg { Add(u64, Reply<u64>) }
-/// # protocol!(Msg, name = "counter");
-/// # #[derive(Default, serde::Serialize, serde::Deserialize)]
-/// # struct Counter { count: u64 }
-/// # impl Entity for Counter {
-/// #     const KIND: &str = "counter";
-/// #     type Protocol = Msg;
-/// #     type Shared = ();
-/// #     async fn handle(&mut self, Msg::Add(n, reply): Msg, _: &mut Turn<Self>) -> Result<(), BoxError> {
-/// #         self.count += n;
-/// #         reply.send(self.count);
-/// #         Ok(())
-/// #     }
-/// # }
+#[doc = include_str!("host/counter.txt")]
 /// # #[tokio::main(flavor = "current_thread", start_paused = true)]
 /// # async fn main() -> Result<(), BoxError> {
 /// let replica = Replica::in_memory().await?;
@@ -99,6 +84,23 @@ impl Storage {
 impl<E: Entity> Host<E> {
     /// How many idle entities this process keeps in memory. The least recently used are evicted first, and
     /// are reloaded on their next call. Default: 100,000.
+    ///
+    /// # Example
+    /// ```
+    #[doc = include_str!("host/counter.txt")]
+    /// # #[tokio::main(flavor = "current_thread", start_paused = true)]
+    /// # async fn main() -> Result<(), BoxError> {
+    /// # let replica = Replica::in_memory().await?;
+    /// let host = replica.storage.host::<Counter>(()).max_cached(1);
+    /// let counters = replica.serve_entities(replica.node.shards("counters", 4), host).await?;
+    /// call!(counters.key("ada"), Msg::Add, 5)?;
+    /// call!(counters.key("bob"), Msg::Add, 1)?;
+    ///
+    /// // An eviction loses nothing, because the state is in the database.
+    /// assert_eq!(call!(counters.key("ada"), Msg::Add, 2)?, 7);
+    /// # Ok(())
+    /// # }
+    /// ```
     pub const fn max_cached(mut self, entities: usize) -> Self {
         self.settings.max_cached = entities;
         self
@@ -137,6 +139,24 @@ impl<E: Entity> Host<E> {
 
     /// How long the reply to a call with [`once`](crate::EntityRef::once) is kept, at least. After that, a
     /// call with the same id runs again. Default: 24 hours. From 5 minutes to 10 years.
+    ///
+    /// # Example
+    /// ```
+    #[doc = include_str!("host/counter.txt")]
+    /// # use std::time::Duration;
+    /// # #[tokio::main(flavor = "current_thread", start_paused = true)]
+    /// # async fn main() -> Result<(), BoxError> {
+    /// # let replica = Replica::in_memory().await?;
+    /// // Clients repeat a request for up to an hour.
+    /// let host = replica.storage.host::<Counter>(()).keep_receipts(Duration::from_hours(2));
+    /// let counters = replica.serve_entities(replica.node.shards("counters", 4), host).await?;
+    ///
+    /// let request = counters.key("ada").once("request-17");
+    /// assert_eq!(call!(request, Msg::Add, 5)?, 5);
+    /// assert_eq!(call!(request, Msg::Add, 5)?, 5); // the stored reply
+    /// # Ok(())
+    /// # }
+    /// ```
     pub const fn keep_receipts(mut self, time: Duration) -> Self {
         self.settings.keep_receipts = time;
         self
@@ -146,6 +166,23 @@ impl<E: Entity> Host<E> {
     /// From 1 s to 100 years. Set it on all replicas. An entry keeps the retention period with which it was
     /// written, and never expires before an earlier one of its key. `leasehold entity keep-history` corrects
     /// the stored entries.
+    ///
+    /// # Example
+    /// ```
+    #[doc = include_str!("host/counter.txt")]
+    /// # use std::time::Duration;
+    /// # #[tokio::main(flavor = "current_thread", start_paused = true)]
+    /// # async fn main() -> Result<(), BoxError> {
+    /// # let replica = Replica::in_memory().await?;
+    /// let host = replica.storage.host::<Counter>(()).keep_history(Duration::from_hours(90 * 24));
+    /// let counters = replica.serve_entities(replica.node.shards("counters", 4), host).await?;
+    /// call!(counters.key("ada"), Msg::Add, 5)?;
+    ///
+    /// let entries = replica.storage.history::<Counter>("ada").after::<()>(0, 100).await?;
+    /// assert_eq!(entries[0].variant.as_deref(), Some("Add"));
+    /// # Ok(())
+    /// # }
+    /// ```
     pub const fn keep_history(mut self, time: Duration) -> Self {
         self.settings.keep_history = Some(time);
         self
@@ -180,7 +217,7 @@ impl<E: Entity> Host<E> {
     }
 
     /// Lets these entities [start](crate::Turn::start) tasks of the type `T`. Keep the type registered for as
-    /// long as such tasks are stored.
+    /// long as such tasks are stored. [`Task`] has an example.
     pub fn task<T: Task<Entity = E>>(mut self) -> Self {
         if self.tasks.iter().all(|task| task.type_id != TypeId::of::<T>()) {
             self.tasks.push(TaskEntry::of::<T>());
@@ -219,6 +256,23 @@ impl<E: Entity> Host<E> {
     /// running replicas of the former one take the kind back, unless they are of release 0.1.6 or earlier.
     ///
     /// Call this once for each former group that a caller may still name.
+    ///
+    /// # Example
+    /// ```
+    #[doc = include_str!("host/counter.txt")]
+    /// # #[tokio::main(flavor = "current_thread", start_paused = true)]
+    /// # async fn main() -> Result<(), BoxError> {
+    /// # let replica = Replica::in_memory().await?;
+    /// # let host = replica.storage.host::<Counter>(());
+    /// # let former = replica.serve_entities(replica.node.shards("counters", 4), host).await?;
+    /// # call!(former.key("ada"), Msg::Add, 5)?;
+    /// // The last deploy served the group `counters`, with 4 shards, and counted 5 for Ada.
+    /// let host = replica.storage.host::<Counter>(()).replacing("counters");
+    /// let counters = replica.serve_entities(replica.node.shards("counters-16", 16), host).await?;
+    /// assert_eq!(call!(counters.key("ada"), Msg::Add, 2)?, 7);
+    /// # Ok(())
+    /// # }
+    /// ```
     pub fn replacing(mut self, former: impl Into<String>) -> Self {
         self.settings.replacing.push(former.into());
         self
@@ -243,6 +297,22 @@ impl<E: Entity> Host<E> {
     /// * The database or the store does not respond.
     ///
     /// Taking over the kind is the last step, so an earlier failure does not affect the former group.
+    ///
+    /// # Example
+    /// ```
+    #[doc = include_str!("host/counter.txt")]
+    /// # #[tokio::main(flavor = "current_thread", start_paused = true)]
+    /// # async fn main() -> Result<(), BoxError> {
+    /// # let replica = Replica::in_memory().await?;
+    /// let group = replica.node.shards("counters", 4);
+    /// // Keep this handle for as long as the replica should serve.
+    /// let _shards = replica.storage.host::<Counter>(()).serve(&replica.network, group).await?;
+    ///
+    /// let counters = replica.network.entities::<Msg>("counters", 4)?;
+    /// assert_eq!(call!(counters.key("ada"), Msg::Add, 5)?, 5);
+    /// # Ok(())
+    /// # }
+    /// ```
     pub async fn serve(self, network: &Network, shards: ShardsBuilder) -> Result<Shards, ServeError> {
         let Self { storage, shared, settings, tasks, is_strict } = self;
         let comparer = Comparer::of(&tasks);
