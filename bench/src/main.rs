@@ -81,31 +81,17 @@ use std::{fs, num::NonZero, path::Path};
 use table::Table;
 
 /// The headings of `docs/performance.md`, and the parts that each table has. The other parts run only with `--only`.
-const TOPICS: [(&str, &[&str]); 21] = [
+const TOPICS: [(&str, &[&str]); 9] = [
     ("Stores compared", &["stores"]),
-    ("Takeover", &["takeover"]),
-    ("Entities", &["entities"]),
-    ("Histories", &["history"]),
-    ("Sustained calls", &["entities-sustained"]),
-    ("Messages", &["messages"]),
-    ("Beside a backup", &["snapshot"]),
-    ("Bytes written and stored", &["bytes"]),
-    ("Services", &["services"]),
     ("Round trips", &["round-trips"]),
     ("Contention", &["contention"]),
     ("Overload", &["overload"]),
-    ("Shared holds", &["sharers"]),
-    ("Many readers", &["sharers-readers"]),
-    ("Limits of a shared lease", &["sharers-limits"]),
-    ("Shards", &["shards", "shards-idle"]),
-    ("Checks and fenced writes", &["check", "fenced", "fences", "opened"]),
-    ("Metrics", &["telemetry"]),
-    ("Store calls", &["pairs", "postgres", "renewals", "idle", "waiters"]),
     ("Many leases", &["scale", "schedules"]),
-    ("Many names", &["status"]),
+    ("Checks and fenced writes", &["check", "fenced", "fences", "opened"]),
+    ("Services", &["services"]),
+    ("Entities", &["entities", "history"]),
+    ("Bytes written and stored", &["bytes"]),
 ];
-/// This takes a quarter of an hour, so it runs only when it is named.
-const BUILDS: (&str, &[&str]) = ("Builds", &["builds"]);
 
 fn main() -> anyhow::Result<()> {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
@@ -219,9 +205,8 @@ fn measure_divided(table: &mut Table, part: &str, divisor: NonZero<u32>) -> anyh
 fn measure_topics(path: Option<&Path>, named: &[&str]) -> anyhow::Result<()> {
     let mut topics = TOPICS.to_vec();
     if !named.is_empty() {
-        topics.push(BUILDS);
         if let Some(name) = named.iter().find(|name| !topics.iter().any(|(_, parts)| parts.contains(name))) {
-            bail!("no table has a part {name}");
+            bail!("no table of the page has a part {name}; `--only` prints the other parts");
         }
         topics.retain(|(_, parts)| parts.iter().any(|part| named.contains(part)));
     }
@@ -251,13 +236,21 @@ fn a_run_replaces_the_table_of_each_topic_and_keeps_the_prose() {
     let is_prose = |line: &&str| !line.starts_with('|') && !line.starts_with("`--only ");
     let mut table = Table::default();
     table.compare("a pair", Rate(30.0), "bare", Rate(20.0));
-    for (heading, parts) in TOPICS.into_iter().chain([BUILDS]) {
+    for (heading, parts) in TOPICS {
         let updated = table.replace_in(page, heading, parts).unwrap();
         let section = updated.split("\n## ").find(|section| section.starts_with(heading)).unwrap();
         assert!(section.contains("---|\n| a pair | 30/s | bare | 20/s | 1.50× |\n"), "{section}");
         assert_eq!(section.matches("\n|").count(), 3, "{section}");
         assert!(updated.lines().filter(is_prose).eq(page.lines().filter(is_prose)));
     }
+}
+
+#[test]
+fn the_page_has_no_figures_that_a_run_leaves_old() {
+    let sections = include_str!("../../docs/performance.md").split("\n## ");
+    let measured = sections.filter(|section| section.contains("\n`--only "));
+    let headings: Vec<_> = measured.filter_map(|section| section.lines().next()).collect();
+    assert_eq!(headings, TOPICS.map(|(heading, _)| heading));
 }
 
 #[test]

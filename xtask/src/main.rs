@@ -72,7 +72,7 @@ Usage: cargo xtask <VERB>
                   kill, pause, cut off, restart, force and hand over at random, and check every invariant over what was
                   logged. STORE is sqlite, redis, postgres, etcd, zookeeper, consul, kubernetes or bucket
   servers         install all servers of the tests into target/tools
-  bench [PART…]   measure, print the tables, and keep them in docs/performance.md; takes about 40 minutes for all parts
+  bench [PART…]   measure the tables of docs/performance.md, or those with these parts, and rewrite them; allow half an hour
   bench --compare [--with VERSION]… [PART…]
                   measure this release and the last, or those named, and print them side by side; by default calls,
                   messages and `scenarios`. `scenarios:PATTERN` runs only the scenarios with that in their names
