@@ -155,7 +155,7 @@ impl Lease {
         let to_predecessor =
             if options.successor.is_some() { Predecessor::HandedOff } else { Predecessor::Released };
         // A term that did no work passes on its predecessor's outcome, and the note that it inherited.
-        let work = if options.unused { self.predecessor.work() } else { options.work };
+        let work = if options.unused { self.predecessor.work_to_pass_on() } else { options.work };
         let mut next = self.after_term(options.trace.clone(), work, to_predecessor);
 
         let attachment = match &options.note {

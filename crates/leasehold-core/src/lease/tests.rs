@@ -3,7 +3,7 @@
 use super::{Decision, Lease, Next};
 use crate::{
     Acquire, AcquireRequest, AttemptId, EndReason, Fence, LeaseName, Note, Release, ReleaseOptions,
-    ReplicaId, TraceContext,
+    ReplicaId, TraceContext, WorkEnd,
     driver::{Attachment, Liveness},
 };
 use std::time::Duration;
@@ -85,4 +85,25 @@ fn raising_the_counter_keeps_a_reservation_and_its_note() {
     let (next, _) = expect_write(before.raise_counter(LIVE, floor, None));
     let lease = Lease { fence: Some(floor), ..before };
     assert_eq!(next, Next { lease, ttl: Some(TTL), attachment: Attachment::Keep });
+}
+
+/// Acquires the lease, and releases it with these options. The result has passed through its stored form.
+fn after_term(lease: &Lease, options: &ReleaseOptions) -> Lease {
+    let (held, answer) = expect_write(lease.acquire(Liveness::Expired, None, &request("c")));
+    let Acquire::Granted(granted) = answer else { panic!("{answer:?}") };
+    let (released, _) = expect_write(held.lease.release(LIVE, &granted.claim, options));
+    Lease::from_text(&released.lease.to_text()).unwrap()
+}
+
+#[test]
+fn unused_terms_do_not_hide_that_an_earlier_holder_may_still_run() {
+    let (held, _) = expect_write(handed_off().acquire(LIVE, None, &request("b")));
+    let unused = ReleaseOptions { unused: true, ..ReleaseOptions::default() };
+    let lease = after_term(&after_term(&held.lease, &unused), &unused);
+    assert_eq!((lease.predecessor.has_stopped(), lease.predecessor.work()), (false, WorkEnd::Unknown));
+    let text = lease.to_text();
+    assert!(text.contains(r#""work":"unknown""#), "earlier releases know no other value: {text}");
+
+    let used = ReleaseOptions { work: WorkEnd::Unknown, ..ReleaseOptions::default() };
+    assert!(after_term(&after_term(&lease, &used), &unused).predecessor.has_stopped());
 }

@@ -10,17 +10,43 @@ use std::sync::Arc;
 
 /// A term that has ended.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(from = "StoredEnded", into = "StoredEnded")]
 pub struct Ended {
     /// The term's fencing token.
     pub fence: Fence,
     /// The replica that held the lease.
     pub replica: ReplicaId,
-    /// How the term's work ended.
-    #[serde(default, skip_serializing_if = "WorkEnd::is_finished")]
+    /// How the term's work ended. To compare it with [`WorkEnd::Unknown`], use [`Predecessor::work`].
     pub work: WorkEnd,
     /// The trace in which the lease was acquired or released, so that later spans can link to it.
-    #[serde(default, skip_serializing_if = "TraceContext::is_none")]
     pub trace: TraceContext,
+}
+
+/// The serialized form of [`Ended`]. Earlier releases refuse a value of `work` that they do not know, but skip a
+/// field. So [`WorkEnd::Unconfirmed`] is stored as `unknown` with a flag.
+#[derive(Serialize, Deserialize)]
+#[serde(rename = "Ended", expecting = "struct Ended")]
+struct StoredEnded {
+    fence: Fence,
+    replica: ReplicaId,
+    #[serde(default, skip_serializing_if = "WorkEnd::is_finished")]
+    work: WorkEnd,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    unconfirmed: bool,
+    #[serde(default, skip_serializing_if = "TraceContext::is_none")]
+    trace: TraceContext,
+}
+
+impl From<Ended> for StoredEnded {
+    fn from(Ended { fence, replica, work, trace }: Ended) -> Self {
+        Self { fence, replica, work, unconfirmed: work == WorkEnd::Unconfirmed, trace }
+    }
+}
+
+impl From<StoredEnded> for Ended {
+    fn from(StoredEnded { fence, replica, work, unconfirmed, trace }: StoredEnded) -> Self {
+        Self { fence, replica, work: if unconfirmed { WorkEnd::Unconfirmed } else { work }, trace }
+    }
 }
 
 /// How the work of a term ended. Unless it is `Finished`, something may be half done.
@@ -39,6 +65,11 @@ pub enum WorkEnd {
     Killed,
     /// Unknown, because the holder crashed, or because it lost the lease.
     Unknown,
+    /// The term did no work, and the last holder that did has not confirmed its end. [`Predecessor::work`]
+    /// reports this as `Unknown`.
+    #[doc(hidden)]
+    #[serde(rename = "unknown", skip_deserializing)]
+    Unconfirmed,
 }
 
 impl WorkEnd {
@@ -49,7 +80,7 @@ impl WorkEnd {
             Self::Finished => "finished",
             Self::Failed => "failed",
             Self::Killed => "killed",
-            Self::Unknown => "unknown",
+            Self::Unknown | Self::Unconfirmed => "unknown",
         }
     }
 
@@ -169,18 +200,36 @@ impl Predecessor {
     #[must_use]
     pub const fn work(&self) -> WorkEnd {
         match self.ended() {
+            Some(Ended { work: WorkEnd::Unconfirmed, .. }) => WorkEnd::Unknown,
             Some(ended) => ended.work,
             None => WorkEnd::Finished,
         }
     }
 
     /// Returns `true` if the previous holder confirmed that its work had ended, or if the store knows of no
-    /// previous term.
+    /// previous term. If the previous term never began its work, this is the value that it inherited, whatever
+    /// its own [`end_reason`](Self::end_reason) is.
     ///
     /// Otherwise, even after a crash, assume that the old work may still take effect. Only the fencing token
     /// keeps its writes out.
     #[must_use]
     pub const fn has_stopped(&self) -> bool {
-        matches!(self, Self::None | Self::Released(_) | Self::HandedOff(_))
+        match self {
+            Self::None => true,
+            Self::Released(ended) | Self::HandedOff(ended) => !matches!(ended.work, WorkEnd::Unconfirmed),
+            Self::Expired(_) | Self::Crashed(_) | Self::Forced { .. } => false,
+        }
+    }
+
+    /// Returns whether the previous holder lost the lease, instead of releasing it.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn was_lost(&self) -> bool {
+        matches!(self, Self::Expired(_) | Self::Crashed(_) | Self::Forced { .. })
+    }
+
+    /// Returns what a term that has done no work tells the next one.
+    pub(crate) const fn work_to_pass_on(&self) -> WorkEnd {
+        if self.has_stopped() { self.work() } else { WorkEnd::Unconfirmed }
     }
 }

@@ -78,7 +78,7 @@ impl Record {
         self.guards.retain(|guard| guard.strong_count() > 0);
         let is_alone = self.guards.iter().filter_map(Weak::upgrade).all(|fence| *fence == term.fence());
         assert!(is_alone || self.has_faults, "I6: the lease was not renewed under a guard");
-        if term.predecessor().has_stopped()
+        if !term.predecessor().was_lost()
             && !settings.loses_data
             && let Some(ended) = term.predecessor().ended()
         {

@@ -58,7 +58,7 @@ impl CampaignTrace {
                 self.release_trace = TraceContext::NONE;
             }
             Event::Observed(record) => {
-                let is_released = record.state == LeaseState::Vacant && record.predecessor.has_stopped();
+                let is_released = record.state == LeaseState::Vacant && !record.predecessor.was_lost();
                 self.release_trace = match record.predecessor.ended() {
                     Some(ended) if is_released => ended.trace.clone(),
                     _ => TraceContext::NONE,

@@ -583,9 +583,7 @@ impl Traces {
         let Granted { claim, predecessor, .. } = takeover.granted;
         let saw_outage_or_loss = takeover.store_error.is_some() || takeover.lost_in.is_some();
         let (from, cause) = match (predecessor.ended(), takeover.last_holder) {
-            (Some(ended), _) if !predecessor.has_stopped() => {
-                (&ended.replica, predecessor.end_reason().as_str())
-            }
+            (Some(ended), _) if predecessor.was_lost() => (&ended.replica, predecessor.end_reason().as_str()),
             // The store knows of no previous term, although this replica has seen one.
             (None, Some(holder)) if saw_outage_or_loss => (holder, "vanished"),
             _ => return,

@@ -283,7 +283,7 @@ impl Workload {
                 last.ended.is_some() || self.settings.scene == Scene::Faults,
                 "I6: {new:?} overlaps {last:?}"
             );
-            let is_released = term.predecessor().has_stopped()
+            let is_released = !term.predecessor().was_lost()
                 && term.predecessor().ended().is_some_and(|ended| ended.fence.get() == last.fence);
             assert!(last.ended.is_some() || !is_released, "I6: {last:?} was released under its work");
             assert!(new.inherited.is_none_or(|from| from == last.fence), "I9: {new:?} follows {last:?}");

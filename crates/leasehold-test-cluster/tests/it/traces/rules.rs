@@ -103,7 +103,7 @@ impl<'a> TermSpans<'a> {
     fn check_start(self, predecessor: &Predecessor) {
         let start = self.expect(self.find(STARTS));
         let Some(ended) = predecessor.ended() else { return };
-        if predecessor.has_stopped() {
+        if !predecessor.was_lost() {
             // A grant that was undone had no worker, and so has no end.
             if let (Some(start), Some(end)) = (start, Self { fence: ended.fence, ..self }.end()) {
                 // A successor that was paused for a whole term is still in the handoff that it had begun.
