@@ -361,9 +361,7 @@ impl ElectionState {
             (Phase::Leading(_), _) => Involvement::Leading,
             (_, Some(Readiness::Ready)) => Involvement::Ready,
             (_, Some(Readiness::WarmingUp)) => Involvement::WarmingUp,
-            (_, None)
-                if self.succession.warmer.as_ref().is_some_and(|warmer| warmer.is_warm_or_warming()) =>
-            {
+            (_, None) if self.succession.warmer.as_ref().is_some_and(|warmer| warmer.is_warm_or_warming()) => {
                 Involvement::Warm
             }
             (_, None) => Involvement::None,
@@ -420,8 +418,8 @@ impl ElectionState {
             return;
         }
         if self.args.warm_up.is_none() {
-            // No other replica needs time to warm up, so withdraw at once.
-            self.lifecycle.withdraw(Involvement::Ready, Involvement::Leading);
+            // No other replica needs time to warm up. Only the leader knows whether its release is under way.
+            self.succession.ask_to_withdraw(SHUTTING_DOWN);
             return;
         }
 

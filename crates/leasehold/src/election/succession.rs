@@ -189,6 +189,12 @@ impl Succession {
         }
     }
 
+    /// Asks the leader to choose another successor. If it agrees, this replica stands down.
+    pub(super) fn ask_to_withdraw(&mut self, why: &str) {
+        let actions = self.machine.ask_to_withdraw(self.ctx.now(), why.into());
+        self.perform(actions);
+    }
+
     /// Records that another candidate has won the term with this fencing token.
     pub(super) fn on_superseded(&mut self, fence: Fence) {
         let actions = self.machine.superseded(fence);

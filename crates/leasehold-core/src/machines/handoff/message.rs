@@ -70,4 +70,11 @@ pub enum MessageKind {
     /// From the successor: it is still warming up. Sent after a second, and then for each repetition of the
     /// proposal.
     WarmingUp,
+    /// From the successor: it is still [`Ready`](Self::Ready), but asks to be let go. The leader agrees with
+    /// [`Abort`](Self::Abort) as long as its worker runs. After that, the release may be under way.
+    #[doc(hidden)]
+    AskToWithdraw {
+        /// The reason, as in [`Decline`](Self::Decline).
+        why: Arc<str>,
+    },
 }

@@ -156,6 +156,16 @@ impl Successor {
         actions
     }
 
+    /// Asks the leader to choose another successor. This replica stays ready until the leader agrees. If it
+    /// simply declined, a release that is under way would reserve the lease for a replica that never takes it.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn ask_to_withdraw(&self, now: Moment, why: Arc<str>) -> Vec<Action> {
+        let mut actions = Vec::new();
+        self.reply(now, MessageKind::AskToWithdraw { why }, &mut actions);
+        actions
+    }
+
     /// Handles one event and returns what to do next.
     pub fn step(&mut self, now: Moment, event: Event) -> Vec<Action> {
         let mut actions = Vec::new();

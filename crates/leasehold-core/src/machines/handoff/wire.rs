@@ -14,8 +14,9 @@
 //! - A reader reports an unknown kind as [`Unreadable::UnknownKind`].
 //! - A reader treats an unreadable message like a lost one, which every state machine tolerates.
 //!
-//! `ReadyToStart` and `Starting` are written as `Ready`, and `NotStarted` as `Decline`, each with one more
-//! field. An older reader skips that field, and sees a plain `Ready` or `Decline`, which is still correct.
+//! `ReadyToStart`, `Starting` and `AskToWithdraw` are written as `Ready`, and `NotStarted` as `Decline`, each
+//! with one more field. An older reader skips that field, and sees a plain `Ready` or `Decline`, which is still
+//! correct.
 
 #[doc(hidden)]
 #[deprecated = "a name of version 0.0.1; see docs/upgrading.md"]
@@ -89,7 +90,7 @@ struct Body {
     fence: u64,
     /// How much longer the sender takes part in the handoff.
     remaining_ms: u64,
-    /// Why the candidate declined, or why its worker did not start.
+    /// Why the candidate declined or wants to withdraw, or why its worker did not start.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     why: Option<String>,
     /// In a proposal, how long the successor should suspend automatic handoffs.
@@ -119,9 +120,9 @@ struct Header {
 #[must_use]
 pub fn encode(message: &HandoffMessage, from: &ReplicaId) -> Message {
     let why = match &message.kind {
-        MessageKind::Decline { why } | MessageKind::NotStarted { why, .. } => {
-            Some(truncate_reason(why).to_owned())
-        }
+        MessageKind::Decline { why }
+        | MessageKind::NotStarted { why, .. }
+        | MessageKind::AskToWithdraw { why } => Some(truncate_reason(why).to_owned()),
         _ => None,
     };
     let assumed = match &message.kind {
@@ -160,7 +161,10 @@ pub fn encode(message: &HandoffMessage, from: &ReplicaId) -> Message {
 const fn encode_kind(kind: &MessageKind) -> &'static str {
     match kind {
         MessageKind::Propose { .. } => "handoff.propose",
-        MessageKind::Ready | MessageKind::ReadyToStart | MessageKind::Starting { .. } => "handoff.ready",
+        MessageKind::Ready
+        | MessageKind::ReadyToStart
+        | MessageKind::Starting { .. }
+        | MessageKind::AskToWithdraw { .. } => "handoff.ready",
         MessageKind::Decline { .. } | MessageKind::NotStarted { .. } => "handoff.decline",
         MessageKind::WarmingUp => WARMING_UP,
         MessageKind::Yours => "handoff.yours",
@@ -207,6 +211,7 @@ fn decode_kind(name: &str, body: &Body) -> Result<MessageKind, Unreadable> {
     let why = || Arc::from(truncate_reason(body.why.as_deref().unwrap_or_default()));
     Ok(match (name, body.assumed) {
         ("propose", _) => MessageKind::Propose { stay: Duration::from_millis(body.stay_ms).min(MAX_STAY) },
+        ("ready", None) if body.why.is_some() => MessageKind::AskToWithdraw { why: why() },
         ("ready", None) if body.starts => MessageKind::ReadyToStart,
         ("ready", None) => MessageKind::Ready,
         ("ready", Some(fence)) => MessageKind::Starting { fence: decode_fence(fence)? },

@@ -16,6 +16,7 @@ use crate::{
         Ending, HandoffMessage, Kept, MessageKind, Otherwise, Step, Vacated, successor::REPORT_EVERY,
     },
 };
+use std::{sync::Arc, time::Duration};
 
 /// A successor counts as silent after this many intervals without a report, so two reports may be lost.
 const SILENT_AFTER_INTERVALS: u32 = 3;
@@ -30,6 +31,9 @@ impl Transition<'_> {
     ) -> State {
         if !self.term.expects(&state, from, message) {
             return state;
+        }
+        if let MessageKind::AskToWithdraw { why } = &message.kind {
+            return self.on_withdrawal_request(state, from, why.clone());
         }
         if let State::Searching(search) = state {
             return self.on_answer(search, from, &message.kind);
@@ -69,6 +73,20 @@ impl Transition<'_> {
         handoff.is_ready = true;
         handoff.reports_start = *answer == MessageKind::ReadyToStart;
         self.report(Step::Ready(from.clone()));
+    }
+
+    /// Lets a ready successor go, unless the worker has ended. The release is then imminent or under way, so
+    /// the successor must take over, and hand the lease on.
+    fn on_withdrawal_request(&mut self, state: State, from: &ReplicaId, why: Arc<str>) -> State {
+        match &state {
+            State::Searching(_) => self.on_candidate_gone(state, from, why),
+            State::Quiescing { handoff: Some(handoff), .. } => {
+                self.send(handoff, handoff.proposal_id, from, Duration::ZERO, MessageKind::Abort);
+                self.report(Step::Declined(from.clone(), why));
+                self.on_declined(state)
+            }
+            _ => state,
+        }
     }
 
     /// Handles the withdrawal of the chosen successor.

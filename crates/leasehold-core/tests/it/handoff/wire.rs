@@ -37,6 +37,7 @@ fn all() -> Vec<HandoffMessage> {
         not_started,
         MessageKind::ReadyToStart,
         MessageKind::WarmingUp,
+        MessageKind::AskToWithdraw { why: "shutting down".into() },
     ]
     .into_iter()
     .map(|kind| HandoffMessage { trace: TraceContext::parse(TRACE), ..message(7, 7, kind) })
@@ -56,6 +57,13 @@ fn every_message_arrives_as_it_was_sent_and_is_small() {
 fn reports_of_a_start_have_kinds_that_every_release_knows() {
     let kinds: Vec<_> = all()[6..].iter().map(|message| encode(message, &replica("a")).kind).collect();
     assert_eq!([&*kinds[0], &*kinds[1], &*kinds[2]], ["handoff.ready", "handoff.decline", "handoff.ready"]);
+}
+
+#[test]
+fn earlier_releases_take_a_request_to_withdraw_for_a_repeated_ready() {
+    let request = message(7, 7, MessageKind::AskToWithdraw { why: "".into() });
+    let encoded = encode(&request, &replica("a"));
+    assert_eq!((&*encoded.kind, decode(&encoded)), ("handoff.ready", Ok(request)));
 }
 
 #[test]

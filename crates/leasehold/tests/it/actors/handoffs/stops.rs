@@ -3,7 +3,7 @@
 use super::{
     super::stage::{DropLog, MS, SECOND, Stage, assert_at, leads, obeys},
     holds::lock,
-    player::{HANGS, join, obliging, player, to},
+    player::{HANGS, join, obliging, player, to, two},
 };
 use leasehold::{
     BoxError, Node, Notice, Position, Stopped, Term, Worker,
@@ -37,6 +37,42 @@ async fn a_ready_successor_that_is_stopped_waits_for_the_lease_for_half_of_its_t
         assert_eq!(log.count("acquired"), terms, "I31");
         assert!((waits..waits + 100 * MS).contains(&begun.elapsed()), "{:?}", begun.elapsed());
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_successor_that_is_stopped_during_the_release_takes_over_and_hands_on() {
+    let stage = Stage::new();
+    let ([a, _], [first, second]) = two(&stage).await;
+    let third = player(&stage, "c").await.works().await;
+    sleep(SECOND).await;
+    a.faults.always(Verb::Release, Fault::Slow(200 * MS));
+    let begun = Instant::now();
+    let stopped = tokio::join!(first.stop(20 * SECOND), async {
+        sleep(100 * MS).await;
+        second.stop(20 * SECOND).await
+    });
+    assert_eq!(stopped, (Stopped::Clean, Stopped::Clean));
+    leads(&third).await;
+    assert!(begun.elapsed() < SECOND, "the lease was reserved for nobody: {:?}", begun.elapsed());
+    assert_eq!(a.steps().last().unwrap(), "done b");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_successor_without_a_warm_up_stops_at_once_while_the_old_worker_finishes() {
+    let stage = Stage::new();
+    let first = join(&stage.node("a").await, Some(MS), 5 * SECOND).await;
+    let b = player(&stage, "b").await;
+    let second = b.works().await;
+    sleep(SECOND).await;
+    let third = player(&stage, "c").await.works().await;
+    sleep(SECOND).await;
+    first.step_down(60 * SECOND, "testing");
+    sleep(SECOND).await;
+    let begun = Instant::now();
+    assert_eq!(second.stop(20 * SECOND).await, Stopped::Clean);
+    assert_at(Instant::now(), begun);
+    leads(&third).await;
+    assert_eq!((begun.elapsed().as_secs(), b.log.count("acquired")), (4, 0));
 }
 
 #[tokio::test(start_paused = true)]

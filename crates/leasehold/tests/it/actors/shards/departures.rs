@@ -1,10 +1,11 @@
 //! A replica leaves while others come and go.
 
 use super::fleet::{DOWN, Fleet, SETTLED};
-use crate::actors::stage::{MS, SECOND, name_of, obeys};
+use crate::actors::stage::{MS, SECOND, Stage, name_of, obeys};
 use futures_util::future::join_all;
 use leasehold::{
-    BoxError, Stopped,
+    BoxError, Happening, Stopped,
+    handoff::{Ending, Step, Vacated},
     store::{Roster, Verb},
 };
 use leasehold_core::{
@@ -359,4 +360,36 @@ async fn extended_seven_of_eight_members_that_stop_at_once_hand_all_shards_over(
         cold.push(cold_terms(&fleet));
     }
     assert_eq!(cold, [0; 3], "I31");
+}
+
+#[tokio::test(start_paused = true)]
+#[ignore = "takes long"]
+async fn seven_of_eight_members_without_a_warm_up_leave_no_shard_reserved_for_one_of_them() {
+    for (apart, latency) in [(50, 20), (80, 20), (15, 5)] {
+        let stage = Stage::new();
+        let mut members = Vec::new();
+        for number in 0..8 {
+            let (node, faults, log) = stage.apart(&format!("r{number}")).await;
+            members.push((node.shards("g", 64).lead(|_, term| obeys(term)).await.unwrap(), faults, log));
+        }
+        sleep(6 * SECOND).await;
+        members.iter().for_each(|(_, faults, _)| faults.everything(&Fault::Slow(latency * MS)));
+        let (last, ..) = members.pop().unwrap();
+        let mut exits = Vec::new();
+        let mut logs = Vec::new();
+        for (group, _, log) in members {
+            exits.push(tokio::spawn(group.stop(20 * SECOND)));
+            logs.push(log);
+            sleep(apart * MS).await;
+        }
+        assert!(join_all(exits).await.into_iter().all(|exit| exit.unwrap() == Stopped::Clean), "{apart}");
+        let withdrawn = Step::Ended(Ending::Released(Vacated::Withdrawn));
+        let events = logs.iter().flat_map(|log| log.all());
+        let vacated = events.filter(
+            |(_, event)| matches!(&event.what, Happening::Handoff { step, .. } if *step == withdrawn),
+        );
+        assert_eq!(vacated.count(), 0, "{apart} ms apart");
+        sleep(250 * MS).await;
+        assert_eq!(last.leading().len(), 64, "{apart} ms apart");
+    }
 }
