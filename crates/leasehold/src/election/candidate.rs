@@ -243,7 +243,10 @@ impl Candidate {
         // The answer is never `None` with `AcquireMode::Plain`, so `Wake` is only a harmless fallback.
         let done =
             self.mailbox.reply(|answer: Option<_>| answer.map_or(CampaignMsg::Wake, CampaignMsg::Answered));
-        let request = self.acquisition.request(is_new_attempt, floor, AcquireMode::Plain, done);
+        let mut request = self.acquisition.request(is_new_attempt, floor, AcquireMode::Plain, done);
+        if let StoreClientMsg::Acquire { call, .. } = &mut request {
+            call.within = call.within.min(self.acquire_timeout());
+        }
 
         let is_unfit = self.is_unfit();
         let should_delay =
@@ -254,6 +257,16 @@ impl Candidate {
         } else {
             self.send(request);
         }
+    }
+
+    /// Returns after how long an unanswered acquire request is repeated. One that an outage has swallowed
+    /// keeps the lease vacant until then.
+    ///
+    /// A grant that takes over half of the ttl leaves no time for an equally slow renewal, so waiting longer
+    /// gains nothing. A store with a timeout of its own notices a dead connection by itself.
+    fn acquire_timeout(&self) -> Duration {
+        let Acquisition { ctx, options, .. } = &self.acquisition;
+        (options.timing.ttl() / 2).max(READ_WITHIN).max(ctx.store.time_limit())
     }
 
     /// Returns an alarm that sends [`CampaignMsg::HeadStartOver`]. The delay is fixed, unless another
