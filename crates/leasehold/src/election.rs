@@ -361,7 +361,7 @@ impl ElectionState {
             (Phase::Leading(_), _) => Involvement::Leading,
             (_, Some(Readiness::Ready)) => Involvement::Ready,
             (_, Some(Readiness::WarmingUp)) => Involvement::WarmingUp,
-            (_, None) if self.succession.warmer.as_ref().is_some_and(|warmer| warmer.is_warm_or_warming()) => {
+            (_, None) if self.succession.warmer.as_ref().is_some_and(|warmer| warmer.has_or_loads_copy()) => {
                 Involvement::Warm
             }
             (_, None) => Involvement::None,

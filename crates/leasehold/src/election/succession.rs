@@ -197,6 +197,9 @@ impl Succession {
 
     /// Records that another candidate has won the term with this fencing token.
     pub(super) fn on_superseded(&mut self, fence: Fence) {
+        if let Some(warmer) = &mut self.warmer {
+            warmer.on_leader(fence);
+        }
         let actions = self.machine.superseded(fence);
         self.perform(actions);
     }

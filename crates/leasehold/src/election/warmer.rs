@@ -29,7 +29,7 @@ use crate::{
     term::{PendingWarmUp, WarmUpOutput, Warmth},
 };
 use leasehold_core::{
-    LeaseName, TraceContext,
+    Fence, LeaseName, TraceContext,
     backoff::Backoff,
     driver::link::backoff,
     handoff::HandoffId,
@@ -98,7 +98,10 @@ struct Run {
     started_at: Instant,
     span: PendingSpan,
     _task: AbortOnDrop,
-    _permit: Option<OwnedSemaphorePermit>,
+    /// The term in which the warm-up has begun, once that is known.
+    leader_fence: Option<Fence>,
+    /// Set if the warm-up has begun in advance.
+    permit: Option<OwnedSemaphorePermit>,
 }
 
 /// A term that has begun without the result of a warm-up. If this is dropped, the worker starts cold.
@@ -144,6 +147,8 @@ pub(super) struct Warmer {
     is_standing_by: bool,
     /// Whether the election has stood by or led. Until then, it does not know whether it needs a warm-up.
     has_role: bool,
+    /// The latest known term of another replica.
+    leader_fence: Option<Fence>,
     state: State,
     waiting_term: Option<WaitingTerm>,
     /// Identifies the latest warm-up, so that a late result of a cancelled one can be ignored.
@@ -179,6 +184,7 @@ impl Warmer {
             mode,
             is_standing_by: false,
             has_role: false,
+            leader_fence: None,
             state: State::Cold,
             waiting_term: None,
             run_id: 0,
@@ -195,8 +201,24 @@ impl Warmer {
         matches!(self.state, State::Warm(_))
     }
 
-    pub(super) const fn is_warm_or_warming(&self) -> bool {
-        matches!(self.state, State::Running(_) | State::Warm(_))
+    /// Returns whether this replica has a result, or runs a warm-up that is worth finishing.
+    ///
+    /// One that was begun for a handoff counts only while that leader may ask again. A leaver starts them on
+    /// several members, and they would slow down the warm-up that its successor needs.
+    pub(super) fn has_or_loads_copy(&self) -> bool {
+        match &self.state {
+            State::Warm(_) => true,
+            State::Running(run) => run.permit.is_some() || run.leader_fence == self.leader_fence,
+            State::Cold | State::Queued { .. } => false,
+        }
+    }
+
+    /// Records that another replica leads under this fencing token.
+    pub(super) fn on_leader(&mut self, fence: Fence) {
+        self.leader_fence = self.leader_fence.max(Some(fence));
+        if let State::Running(run) = &mut self.state {
+            run.leader_fence.get_or_insert(fence);
+        }
     }
 
     /// Handles a message. If it ends a warm-up that a leader is waiting for, returns the handoff's id and the
@@ -372,7 +394,8 @@ impl Warmer {
 
         let started_at = Instant::now();
         let task = spawn_on(&self.ctx.worker_runtime, work.instrument(span.clone()));
-        self.state = State::Running(Box::new(Run { started_at, span, _task: task.into(), _permit: permit }));
+        let run = Run { started_at, span, _task: task.into(), leader_fence: self.leader_fence, permit };
+        self.state = State::Running(Box::new(run));
     }
 
     /// Finishes the running warm-up, if there is one. Returns its outcome if a leader is waiting for it.
