@@ -4,7 +4,7 @@ use super::player::{HANGS, to};
 use crate::actors::stage::{Lines, MS, SECOND, Stage, TTL, leader_on, leads, obeys};
 use futures_util::FutureExt;
 use leasehold::{
-    BoxError, Election, ElectionBuilder, Happening, Node, Notice, Stopped, Term, Tree, Worker,
+    BoxError, Election, ElectionBuilder, Happening, Node, Notice, Stopped, Term, Tree, WorkEnd, Worker,
     handoff::Ending,
 };
 use leasehold_core::StoreErrorKind;
@@ -192,6 +192,58 @@ async fn a_worker_that_waits_never_starts_if_another_candidate_is_warm_first() {
         let mut quick = Standby::join(candidate(&stage, "b", |_| Some(20 * SECOND)).await, form).await;
         assert_eq!(quick.next_start().await, (20, Some(1)), "I35: {form:?}");
         assert!(slow.starts.try_recv().is_err(), "{form:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_term_that_has_only_waited_passes_on_whether_the_holder_before_it_has_stopped() {
+    for has_stopped in [true, false] {
+        let stage = Stage::new();
+        let (node, faults, _) = stage.apart("leader").await;
+        let leader = node.election("l").lead(obeys).await.unwrap();
+        leads(&leader).await;
+        let slow = Standby::join(candidate(&stage, "a", |_| Some(HANGS)).await, Form::Future).await;
+        if !has_stopped {
+            faults.everything(&Fault::Hang);
+        }
+        let _ = leader.stop(SECOND).await;
+        let unused = leads(&slow.election).await;
+
+        let (sender, mut predecessors) = mpsc::unbounded_channel();
+        let work = move |term: Term| {
+            sender.send(term.predecessor().clone()).unwrap();
+            obeys(term)
+        };
+        let _quick = candidate(&stage, "b", |_| Some(SECOND)).await.lead(work).await.unwrap();
+        let predecessor = predecessors.recv().await.unwrap();
+        assert_eq!(predecessor.fence(), Some(unused));
+        assert_eq!(predecessor.has_stopped(), has_stopped, "{predecessor:?}");
+        assert_eq!(predecessor.work(), if has_stopped { WorkEnd::Finished } else { WorkEnd::Unknown });
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_new_replica_that_finds_the_lease_free_is_unready_while_its_worker_waits() {
+    let stage = Stage::new();
+    leader(&stage).await.await;
+    let standby = Standby::join(candidate(&stage, "a", |_| Some(20 * SECOND)).await, Form::Future).await;
+    let begun = Instant::now();
+    standby.election.warmed_up().await;
+    assert_eq!(begun.elapsed().as_secs_f64().round() as u64, 20);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_standby_acquires_from_a_store_that_needs_most_of_half_a_ttl() {
+    for (ttl, latency) in [(TTL, 4 * SECOND), (2 * TTL, 8 * SECOND)] {
+        let stage = Stage::new();
+        let vacate = leader(&stage).await;
+        let (node, faults, _) = stage.apart("a").await;
+        let election = node.election("l").ttl(ttl).keep_warm(true).warm_up(|| sleep(MS));
+        let mut standby = Standby::join(election, Form::Future).await;
+        sleep(SECOND).await;
+        faults.everything(&Fault::Slow(latency));
+        vacate.await;
+        assert_eq!(standby.next_start().await.0, latency.as_secs());
     }
 }
 

@@ -4,7 +4,7 @@
 mod feeds;
 
 use super::fleet::DOWN;
-use crate::actors::stage::{MS, SECOND, TTL};
+use crate::actors::stage::{MS, SECOND};
 use feeds::{Feeds, Release, Totals};
 use futures_util::future::join_all;
 use leasehold_testkit::Fault;
@@ -94,6 +94,31 @@ async fn a_leaver_prefers_a_copy_to_a_newcomer_that_still_loads() {
     }
 }
 
+/// For some shards, the first two members that the leaver asks are newcomers.
+#[tokio::test(start_paused = true)]
+#[ignore = "takes long"]
+async fn a_leaver_finds_a_third_member_if_the_loads_of_two_hang() {
+    let mut feeds = Feeds::start(3, Release { load: Some(SECOND), ..GROUP }).await;
+    for id in ["n0", "n1", "n2"] {
+        feeds.add(id, Release { load: None, ..GROUP }).await;
+    }
+    // The replaced standbys have dropped their copies by then.
+    sleep(610 * SECOND).await;
+    feeds.stop("r0", Duration::ZERO, STOP_WITHIN).await.unwrap();
+    assert!(feeds.take_totals().await.unserved < SECOND);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_loads_that_a_leaver_has_started_on_further_members_end_with_its_search() {
+    let mut feeds = Feeds::start(1, GROUP).await;
+    for id in ["n0", "n1", "n2", "n3"] {
+        feeds.add(id, SLOW_WITH_DEFAULTS).await;
+    }
+    feeds.stop("r0", SECOND, STOP_WITHIN).await.unwrap();
+    // Each of the 12 shards is loaded by its new holder, and by its standby. A few replaced standbys finish.
+    assert!(feeds.running_loads() <= 2 * 12 + 4, "{}", feeds.running_loads());
+}
+
 #[tokio::test(start_paused = true)]
 #[ignore = "takes long"]
 async fn a_replaced_copy_outlasts_the_slow_load_of_the_new_standby() {
@@ -121,8 +146,7 @@ async fn a_term_whose_load_hangs_goes_to_the_first_replica_that_has_a_copy() {
 #[ignore = "takes long"]
 async fn the_copies_serve_soon_after_an_outage_of_about_one_ttl() {
     for release in [GROUP, ELECTION] {
-        // A request that hangs is not answered when the store returns, and must first time out.
-        for (fault, limit) in [(DOWN, 6 * SECOND), (Fault::Hang, TTL)] {
+        for fault in [DOWN, Fault::Hang] {
             for seconds in 8..=12 {
                 let feeds = Feeds::start(3, release).await;
                 sleep(seconds * 700 * MS).await;
@@ -132,7 +156,7 @@ async fn the_copies_serve_soon_after_an_outage_of_about_one_ttl() {
                     "{:?} shards, {fault:?} for {seconds} s: {gap:?} unserved afterwards",
                     release.shards
                 );
-                assert!(gap <= limit, "{gap:?}");
+                assert!(gap <= 6 * SECOND, "{gap:?}");
                 feeds.take_totals().await;
             }
         }
@@ -152,6 +176,28 @@ async fn a_member_whose_loads_hang_gets_no_shard_of_one_that_crashes() {
         let gap = feeds.until_served().await;
         println!("a crash {seconds} s after the start of a member that hangs: {gap:?} unserved");
         assert!(gap <= 6 * SECOND, "{gap:?}");
+    }
+}
+
+/// Each load outlasts its move, so the newcomers are in quarantine or on probation at each of these times.
+#[tokio::test(start_paused = true)]
+#[ignore = "takes long"]
+async fn a_crash_costs_only_one_load_although_all_or_most_members_are_slow() {
+    let load = 20 * SECOND;
+    let release = Release { keeps_warm: false, load: Some(load), ..SLOW_WITH_DEFAULTS };
+    for (old, new) in [(1, 1), (1, 2), (2, 2)] {
+        for seconds in [70, 115, 130] {
+            let mut feeds = Feeds::start(old, release).await;
+            for number in 0..new {
+                feeds.add(&format!("n{number}"), release).await;
+            }
+            sleep(seconds * SECOND).await;
+            feeds.crash("r0").await;
+            let gap = feeds.until_served().await;
+            let busiest = feeds.take_totals().await.busiest;
+            println!("{old} old and {new} new members, a crash after {seconds} s: {gap:?}, {busiest} on one");
+            assert!(gap <= load + 2 * SECOND, "{gap:?} after {seconds} s, with {old} old and {new} new");
+        }
     }
 }
 

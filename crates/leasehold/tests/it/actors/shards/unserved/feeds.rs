@@ -1,6 +1,6 @@
 //! Replicas whose workers serve only once they have loaded a state, and a record of the time without service.
 
-use crate::actors::stage::{MS, SECOND, Stage, TTL};
+use crate::actors::stage::{MS, SECOND, Stage};
 use leasehold::{
     BoxError, Election, Node, Term,
     shards::Shards,
@@ -56,7 +56,7 @@ struct Record {
     copies: Vec<Weak<u32>>,
     /// Each running load holds a clone.
     readers: Arc<()>,
-    /// When the last outage is over, with the requests that it has left unanswered.
+    /// When the last outage is over.
     store_works_at: Option<Instant>,
     longest_needless_wait: Duration,
 }
@@ -91,7 +91,7 @@ impl Feeds {
             feeds.add(&format!("r{replica}"), release).await;
         }
         sleep(35 * SECOND).await;
-        while Arc::strong_count(&feeds.record.lock().unwrap().readers) > 1 {
+        while feeds.running_loads() > 0 {
             sleep(SECOND).await;
         }
         feeds.until_served().await;
@@ -117,6 +117,11 @@ impl Feeds {
             Handle::Election(election.await.unwrap())
         };
         self.replicas.insert(id.to_owned(), Replica { node, handle, faults });
+    }
+
+    /// Those that hang do not count.
+    pub(super) fn running_loads(&self) -> usize {
+        Arc::strong_count(&self.record.lock().unwrap().readers) - 1
     }
 
     /// Returns the time until the replica says that it has warmed up.
@@ -153,8 +158,7 @@ impl Feeds {
     }
 
     pub(super) async fn outage(&self, fault: &Fault, length: Duration) {
-        let timeout = if matches!(fault, Fault::Hang) { TTL } else { Duration::ZERO };
-        self.record.lock().unwrap().store_works_at = Some(Instant::now() + length + timeout);
+        self.record.lock().unwrap().store_works_at = Some(Instant::now() + length);
         self.replicas.values().for_each(|replica| replica.faults.everything(fault));
         sleep(length).await;
         self.replicas.values().for_each(|replica| replica.faults.heal());
