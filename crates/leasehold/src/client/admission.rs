@@ -154,6 +154,11 @@ impl Admission {
         lock(&self.state).limit.latency()
     }
 
+    /// Returns how much time a request must have left to be worth sending.
+    pub(super) fn time_for_answer(&self) -> Duration {
+        lock(&self.state).limit.expected_latency() * 5 / 4
+    }
+
     /// Returns below how many requests in flight a new hold is admitted.
     pub(super) fn limit(&self) -> usize {
         lock(&self.state).limit.get() as usize

@@ -214,14 +214,19 @@ impl StoreHandle {
         if let Some(permit) = self.admission.try_permit(class) {
             return Ok((permit, within));
         }
-        // Keep a quarter of the time for the request itself. Sent any later, it would load the store although
-        // nobody would wait for the answer.
+        // Keep a quarter of the time for the request itself, and more at a slow store. Sent any later, it would
+        // load the store although nobody would wait for the answer, and its timeout would lower the limit.
         let max_wait = within - within / 4;
         let started_at = Instant::now();
-        match Box::pin(timeout(max_wait, self.admission.permit(class))).await {
-            Ok(permit) => Ok((permit, within.saturating_sub(started_at.elapsed()))),
+        let permit = Box::pin(timeout(max_wait, self.admission.permit(class))).await;
+        let waited = started_at.elapsed().min(max_wait);
+        let time_left = within - waited;
+        match permit {
+            Ok(permit) if time_left >= max_wait.min(self.admission.time_for_answer()) => {
+                Ok((permit, time_left))
+            }
             // The request was never sent, so it is known to have had no effect.
-            Err(_) => Err(self.timeout_error(verb, max_wait).with_unknown(false)),
+            _ => Err(self.timeout_error(verb, waited).with_unknown(false)),
         }
     }
 

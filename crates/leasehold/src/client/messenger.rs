@@ -108,7 +108,7 @@ pub(crate) enum MessengerMsg {
     SharersExamined { name: LeaseName },
     /// The tasks that `Close` waits for have ended.
     Drained,
-    /// Stop reading messages and withdraw all candidacies. Reply once all requests have ended.
+    /// Stop reading messages and withdraw all candidacies. Reply once all writes have ended.
     Close { done: Reply<()> },
 }
 
@@ -144,6 +144,9 @@ pub(crate) struct MessengerState {
     examining_sharers: HashMap<LeaseName, Vec<Reply<Option<Sharers>>>>,
     /// The tasks of the requests in flight.
     calls: Calls,
+    /// The reads of rosters and places. Closing ends them, because their callers have left, and they may
+    /// have long to wait for their permits.
+    reads: Calls,
     /// The task that reads the inbox. It starts on demand, because a replica that has only asked for a lease
     /// receives no messages. It is aborted on drop, so that it cannot outlive a killed messenger.
     inbox_task: Option<AbortOnDrop>,
@@ -180,6 +183,7 @@ impl Actor for Messenger {
             reading_places: HashMap::new(),
             examining_sharers: HashMap::new(),
             calls: Calls::default(),
+            reads: Calls::default(),
             inbox_task: None,
             last_report: HashMap::new(),
             close_replies: Vec::new(),
@@ -243,6 +247,7 @@ impl Actor for Messenger {
     ) -> Result<(), ActorProcessingErr> {
         state.stop_listening();
         state.calls.abort();
+        state.reads.abort();
         Ok(())
     }
 }
@@ -413,7 +418,7 @@ impl MessengerState {
 
     fn read_candidates(&mut self, name: LeaseName, class: Class, done: Reply<Option<Vec<Candidacy>>>) {
         let store = self.store.with_class(class);
-        self.calls.start(async move {
+        self.reads.start(async move {
             let roster = store.candidates(&name).await;
             done.send(match roster {
                 Ok(roster) => Some(roster),
@@ -443,8 +448,8 @@ impl MessengerState {
     fn start_reading_places(&mut self, places: Arc<[LeaseName]>, callers: Vec<Reply<PlaceRecords>>) {
         self.reading_places.insert(places.clone(), Vec::new());
         let me = self.me.clone();
-        let store = self.store.clone();
-        self.calls.start(async move {
+        let store = self.store.with_class(Class::Hold);
+        self.reads.start(async move {
             // Errors can be dropped: callers request a place that has no record, and that request reports the
             // failure.
             let read = store.ask(Verb::Inspect, || store.shared().inspect_all(&places).map(Ok)).await;
@@ -476,6 +481,7 @@ impl MessengerState {
     fn close(&mut self, done: Reply<()>) {
         self.stop_listening();
         self.close_replies.push(done);
+        self.reads.abort();
         self.announcement_wait.end();
         self.withdrawal_wait.end();
         for withdrawal in self.candidacies.close().into_iter().chain(std::mem::take(&mut self.withdrawals)) {

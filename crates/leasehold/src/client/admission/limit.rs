@@ -141,6 +141,11 @@ impl ConcurrencyLimit {
         self.latency.unwrap_or_default()
     }
 
+    /// Like [`Self::latency`], but follows a rise at once.
+    pub(super) fn expected_latency(&self) -> Duration {
+        self.latency().max(self.last_latency)
+    }
+
     /// Returns whether another request may be sent while `in_flight` are outstanding, and none has ended for
     /// the time `silence`.
     pub(super) fn allows(&self, in_flight: usize, silence: Duration) -> bool {
@@ -155,13 +160,14 @@ impl ConcurrencyLimit {
     fn low_limit(&self, latency: Duration) -> f64 {
         let latency = latency.max(self.target);
         let for_usual_load = USUAL_RATE_MARGIN * self.usual_rate.per_second() * latency.as_secs_f64();
-        (LOW_LIMIT * self.target.div_duration_f64(latency)).max(for_usual_load).max(1.0)
+        // A node that lost a request for each narrow miss would take the other nodes' queue for a slow store.
+        (LOW_LIMIT * self.target.div_duration_f64(latency)).ceil().max(for_usual_load)
     }
 
     /// Returns how often a caller is admitted although the limit does not allow it.
     pub(super) fn probe_interval(&self) -> Duration {
         // At a store that answers slowly, a fixed rate of probes from many nodes could exceed its capacity.
-        let interval = PROBE_INTERVAL.max(self.latency().max(self.last_latency) * 2);
+        let interval = PROBE_INTERVAL.max(self.expected_latency() * 2);
         interval.div_f64(self.limit.min(1.0)).min(MAX_PROBE_INTERVAL)
     }
 
@@ -231,7 +237,12 @@ impl ConcurrencyLimit {
         // miss it.
         let latency = average.min(sample.latency);
         if latency <= self.target {
-            self.forget_misses();
+            // An acquire takes one round trip or two. If the short ones ended a series of misses, a target
+            // between the two would never rise. A latency close to the misses is that of a queue.
+            let is_shorter_kind = average > self.target && sample.latency < self.quickest_miss / 3 * 2;
+            if !is_shorter_kind {
+                self.forget_misses();
+            }
             self.increase(sample, average.max(sample.latency));
             if !is_half_used {
                 // The overload is over, for which impatient callers may have lowered the target.

@@ -39,7 +39,8 @@ const MAX_WASTE_SCORE: u32 = 32;
 pub(crate) enum Class {
     /// An acquire request that carries a release. It is counted, but never waits.
     Urgent,
-    /// The requests of elections and groups, and other reads. They wait for [`MAX_IN_FLIGHT`].
+    /// The requests of elections and groups, and other reads. They wait for [`MAX_IN_FLIGHT`]. They take no
+    /// room below the limit, or a steady flow of them would keep out the acquire requests that raise it.
     Ongoing,
     /// The requests of holds that have begun, and of their queues. They wait for the limit, ahead of new holds.
     Hold,
@@ -92,8 +93,8 @@ pub(super) struct State {
     last_admission: Option<Instant>,
     /// When a request last ended, or began while none was in flight.
     last_progress: Option<Instant>,
-    /// The requests of [`Class::Ongoing`] that wait for room.
-    ongoing: VecDeque<oneshot::Sender<Sent>>,
+    /// The requests that wait only for [`MAX_IN_FLIGHT`].
+    ongoing: VecDeque<(Class, oneshot::Sender<Sent>)>,
     /// The requests of [`Class::Hold`] that wait for room.
     holds: VecDeque<oneshot::Sender<Sent>>,
     /// Rises while more than a fifth of the answers are wasted. See [`WASTED_ANSWER_PENALTY`].
@@ -133,7 +134,11 @@ impl State {
 
     /// Returns whether a request of [`Class::Hold`] may go. One may even below a limit of one.
     fn has_room_for_hold(&self) -> bool {
-        self.in_flight < MAX_LIMIT && (self.window.len() as f64) < self.limit.get()
+        self.in_flight < MAX_LIMIT && self.is_below_limit()
+    }
+
+    fn is_below_limit(&self) -> bool {
+        (self.window.len() as f64) < self.limit.get()
     }
 
     /// Returns when the next turn is due, or `None` if it is due now. Also expires the reservations of callers
@@ -206,7 +211,7 @@ impl State {
             return None;
         }
         let sent = self.next_sent(now);
-        self.on_send(now);
+        self.on_send(now, class);
         Some(sent)
     }
 
@@ -216,7 +221,7 @@ impl State {
         if class == Class::Hold {
             self.holds.push_back(room_tx);
         } else {
-            self.ongoing.push_back(room_tx);
+            self.ongoing.push_back((class, room_tx));
         }
         self.fill_room(now);
     }
@@ -224,12 +229,14 @@ impl State {
     fn fill_room(&mut self, now: Instant) {
         while self.in_flight < MAX_IN_FLIGHT {
             let next = match self.ongoing.pop_front() {
-                None if self.has_room_for_hold() => self.holds.pop_front(),
+                None if self.has_room_for_hold() => {
+                    self.holds.pop_front().map(|room_tx| (Class::Hold, room_tx))
+                }
                 next => next,
             };
-            let Some(room_tx) = next else { break };
+            let Some((class, room_tx)) = next else { break };
             if room_tx.send(self.next_sent(now)).is_ok() {
-                self.on_send(now);
+                self.on_send(now, class);
             }
         }
         debug_assert!(self.ongoing.is_empty() || self.in_flight >= MAX_IN_FLIGHT, "room is left unused");
@@ -245,13 +252,14 @@ impl State {
         }
     }
 
-    fn on_send(&mut self, now: Instant) {
+    fn on_send(&mut self, now: Instant, class: Class) {
         if self.window.len() == 0 {
             self.last_progress = Some(now);
         }
-        self.starting = self.starting.saturating_sub(1);
+        let takes_room = class != Class::Ongoing;
+        self.starting = self.starting.saturating_sub(takes_room.into());
         self.in_flight += 1;
-        self.window.push(now);
+        self.window.push(now, takes_room);
     }
 
     pub(super) fn on_end(&mut self, now: Instant, sent: Sent, verdict: Verdict) {
@@ -272,9 +280,9 @@ impl State {
             self.limit.update(now, sample);
         }
         self.ended += 1;
-        if self.ended.is_multiple_of(ACQUIRE_EVERY) && !self.ongoing.is_empty() {
+        if self.ended.is_multiple_of(ACQUIRE_EVERY) && self.is_below_limit() {
             let next = std::iter::from_fn(|| self.holds.pop_front()).find(|room_tx| !room_tx.is_closed());
-            self.ongoing.extend(next);
+            self.ongoing.extend(next.map(|room_tx| (Class::Hold, room_tx)));
         }
         self.fill_room(now);
     }

@@ -42,6 +42,9 @@ pub(crate) struct InFlight {
     watcher: ActorRef<WatcherMsg>,
     /// The tasks of the requests.
     calls: Calls,
+    /// The tasks of the reads for waiters. Closing ends them, because their callers have left, and they may
+    /// have long to wait for their permits.
+    reads: Calls,
     /// The unanswered acquire requests, whether sent or queued.
     acquiring: HashMap<AttemptId, PendingAcquire>,
     cleanup: Cleanup,
@@ -108,6 +111,7 @@ impl InFlight {
             shared,
             watcher,
             calls: Calls::default(),
+            reads: Calls::default(),
             acquiring: HashMap::new(),
             reported_limit: args.is_metered.then_some(0),
             renewals,
@@ -334,7 +338,7 @@ impl InFlight {
         }
         let store = self.shared.store.with_min_limit(within).with_class(class);
         let me = self.me.clone();
-        self.spawn(async move {
+        self.reads.start(async move {
             let answer = store.inspect(&name).await;
             let _ = me.cast(StoreClientMsg::Inspected { name, answer });
         });
@@ -343,7 +347,7 @@ impl InFlight {
     /// Reads a lease with its sharers, without reusing a read in flight.
     pub(super) fn inspect_anew(&mut self, name: LeaseName, done: Reply<Result<SharedRecord, StoreError>>) {
         let store = self.shared.short_timeout_store.with_class(Class::Hold);
-        self.spawn(async move { done.send(store.inspect_shared(&name).await) });
+        self.reads.start(async move { done.send(store.inspect_shared(&name).await) });
     }
 
     pub(super) fn on_inspected(&mut self, name: &LeaseName, answer: &Result<LeaseRecord, StoreError>) {
@@ -384,6 +388,8 @@ impl InFlight {
 
     pub(super) fn close(&mut self, done: Reply<bool>) {
         self.close_replies.push(done);
+        self.reads.abort();
+        self.inspecting.clear();
         self.shared.is_closing.send_replace(true);
         self.update_cleanup(Cleanup::close);
     }
@@ -391,6 +397,7 @@ impl InFlight {
     /// Aborts all tasks, and stops the renewal timer.
     pub(super) fn abort(&mut self) {
         self.calls.abort();
+        self.reads.abort();
         self.renewals.alarm.clear();
         self.cleanup.stop_timers();
     }

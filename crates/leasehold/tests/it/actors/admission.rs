@@ -199,6 +199,20 @@ async fn an_unsent_request_keeps_its_time_limit() {
     assert_eq!(outer.await.unwrap().output, Ok(true));
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_request_that_has_too_little_time_left_is_not_sent() {
+    let stage = Stage::new();
+    let node = stage.node("a").await;
+    let outer = node.lease("outer").hold_scoped(async |_| {
+        // The third round would begin in time, but not end in time.
+        stage.faults.always(Verb::Acquire, Fault::Slow(3_200 * MS));
+        let holds = (0..CROWD).map(|n| node.lease(format!("x{n}")).try_once().hold_scoped(async |_| ok(())));
+        ok(join_all(holds).await.iter().flatten().count() as u64)
+    });
+    let served = outer.await.unwrap().output.unwrap();
+    assert_eq!(stage.faults.count(Verb::Acquire), served + 1);
+}
+
 /// A long latency looks like overload at first, but fewer requests do not shorten it.
 #[tokio::test(start_paused = true)]
 #[ignore = "takes long"]

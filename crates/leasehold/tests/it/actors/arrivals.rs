@@ -1,5 +1,6 @@
 //! Open-loop load: callers that keep arriving, whatever has become of the earlier ones.
 
+mod begun;
 mod deadlines;
 mod fleet;
 mod long_queues;

@@ -85,6 +85,19 @@ fn a_store_that_never_answers_gets_few_retries() {
 }
 
 #[test]
+fn reads_that_just_fill_the_room_of_holds_do_not_starve_one() {
+    let (mut state, now) = (State::new(0), Instant::now());
+    let sent: Vec<_> = (0..=MAX_LIMIT).map(|_| state.try_send(now, Class::Ongoing, 0).unwrap()).collect();
+    let (room_tx, mut room_rx) = oneshot::channel();
+    state.wait_for_room(now, Class::Hold, room_tx);
+    for read in &sent[..ACQUIRE_EVERY as usize] {
+        state.on_end(now, *read, Verdict::None);
+        state.try_send(now, Class::Ongoing, 0).unwrap();
+    }
+    assert!(room_rx.try_recv().is_ok(), "I19");
+}
+
+#[test]
 fn endless_reads_do_not_starve_a_hold() {
     let (mut state, now) = (State::new(0), Instant::now());
     let sent = send_all(&mut state, now, Class::Ongoing);
