@@ -2,8 +2,8 @@
 //! its attempts, and turning a grant into a claim.
 //!
 //! A *hold* uses a lease once, whereas an *election* campaigns again after each term. They differ in how they
-//! wait for a lease that is held. `election/candidate.rs` leaves that to the campaign. `lease/request.rs`
-//! ends the campaign, and returns to its queue.
+//! wait for a lease that is held. `election/candidate.rs` leaves that to the campaign. The campaign of
+//! `lease/request.rs` ends then, and the hold returns to its queue.
 //!
 //! An *attempt* is one try to acquire the lease, whose request may be repeated under the same id. A *claim*
 //! is the store's record that this replica holds the lease.
@@ -126,32 +126,39 @@ impl Acquisition {
     /// step.
     pub(crate) fn begin(ctx: Context, options: AcquireOptions, id: AttemptId) -> (Self, Vec<Action>) {
         let trace = CampaignTrace::new(&ctx, &options.name, options.timing.ttl(), options.trace.clone());
-        let (mut acquisition, actions) = Self::begin_request(ctx, options, id);
-        acquisition.campaign_trace = Some(Box::new(trace));
-        (acquisition, actions)
+        let (campaign, actions) = Campaign::begin(campaign_config(&ctx, &options, id));
+        (Self::new(ctx, options, id, campaign, Some(Box::new(trace))), actions)
     }
 
-    /// Begins the campaign for one request of a hold, which stays in the trace of its caller.
-    pub(crate) fn begin_request(ctx: Context, options: AcquireOptions, id: AttemptId) -> (Self, Vec<Action>) {
-        let (campaign, actions) = Campaign::begin(Config {
-            me: ctx.replica.clone(),
-            timing: options.timing,
-            patience: options.patience,
-            stride: ctx.stride(),
-            floor: ctx.floors.get(&options.name),
-            seed: seed::of(id),
-        });
-        let acquisition = Self {
+    /// Begins the campaign for one request of a hold, which stays in the trace of its caller. `released_term`
+    /// is the term whose release is sent with it.
+    pub(crate) fn begin_request(
+        ctx: Context,
+        options: AcquireOptions,
+        id: AttemptId,
+        released_term: Option<Fence>,
+    ) -> (Self, Vec<Action>) {
+        let (campaign, actions) = Campaign::begin_request(campaign_config(&ctx, &options, id), released_term);
+        (Self::new(ctx, options, id, campaign, None), actions)
+    }
+
+    fn new(
+        ctx: Context,
+        options: AcquireOptions,
+        id: AttemptId,
+        campaign: Campaign,
+        campaign_trace: Option<Box<CampaignTrace>>,
+    ) -> Self {
+        Self {
             ctx,
             options,
             id,
             campaign,
             attempt: None,
             answer_trace: TraceContext::NONE,
-            campaign_trace: None,
+            campaign_trace,
             obstacle_log: ObstacleLog::default(),
-        };
-        (acquisition, actions)
+        }
     }
 
     /// Passes an event to the campaign, and shares the highest fencing token that it has seen with the node.
@@ -254,6 +261,17 @@ impl Acquisition {
     pub(crate) fn report_lasting_obstacle(&mut self, obstacle: &Obstacle) {
         self.obstacle_log.end(&self.ctx, &self.options.name);
         obstacle_log::report(&self.ctx, &self.options.name, Some(obstacle));
+    }
+}
+
+fn campaign_config(ctx: &Context, options: &AcquireOptions, id: AttemptId) -> Config {
+    Config {
+        me: ctx.replica.clone(),
+        timing: options.timing,
+        patience: options.patience,
+        stride: ctx.stride(),
+        floor: ctx.floors.get(&options.name),
+        seed: seed::of(id),
     }
 }
 

@@ -10,19 +10,19 @@
 //! | `task`, `inbox` | the task of one hold, and what wakes it |
 //! | `pending`, `admission` | a hold without a task yet, and its wait for a saturated store |
 //! | `telemetry` | reports the beginning and the end of a hold |
+//! | `wait` | the state machine that decides when a call gives up |
 //! | `waiting`, `request` | the waiting phase, and its requests to the store |
 //! | `wait_span`, `long_wait` | the span and the log messages of the waiting phase |
 //! | `holding`, `scoped` | the holding phase, and work that runs in the caller's task |
 //! | `guard` | a hold without a closure, which lasts as long as a value |
 //! | `semaphore` | a hold of any one of several leases |
 //! | `several` | work that needs several leases at once |
-//! | `deadline`, `contention` | when a call gives up |
+//! | `contention` | tells a contended join from a silent store |
 //! | `nesting` | notices work that waits for itself |
 //! | `shutdown` | when the shutdown of the node reaches a hold |
 
 mod admission;
 mod contention;
-mod deadline;
 mod erased;
 mod guard;
 mod handle;
@@ -38,6 +38,7 @@ mod several;
 mod shutdown;
 mod task;
 mod telemetry;
+mod wait;
 mod wait_span;
 mod waiting;
 
@@ -68,6 +69,7 @@ use shutdown::Owner;
 use std::{sync::Arc, time::Duration};
 use tokio::sync::oneshot;
 use tracing::Span;
+use wait::Wait;
 
 /// A distributed lock that expires unless its holder renews it. Created by [`Node::lease`].
 ///
@@ -92,9 +94,7 @@ use tracing::Span;
 /// # Fairness
 ///
 /// Callers that wait are served by [priority](Self::priority), and then in the order of their arrival, on
-/// all replicas together. With 128 or more waiters, the order is approximate: a caller with `m` waiters of
-/// the same priority ahead of it waits for at most `m + m / 63` of their holds. For example, a caller behind
-/// 630 waiters waits for at most 640 holds.
+/// all replicas together. In a very long or overloaded queue, the order between replicas is approximate.
 ///
 /// # Deadlocks
 ///
@@ -120,7 +120,7 @@ pub struct Lease {
     /// The leases that were added by `and` and `and_shared`.
     others: Vec<(LeaseName, Access)>,
     options: LeaseOptions,
-    wait: Wait,
+    wait: TimeLimit,
     /// The work on whose behalf the hold is made, which decides when a shutdown stops it.
     owner: Owner,
     /// Whether a shutdown of the node stops the hold. Otherwise the shutdown only waits for it.
@@ -142,13 +142,13 @@ enum Verbosity {
 
 /// How long a caller waits for the lease.
 #[derive(Debug, Clone, Copy)]
-enum Wait {
+enum TimeLimit {
     Forever,
     /// With zero, the caller asks once, and does not join the list of waiters.
     For(Duration),
 }
 
-impl Wait {
+impl TimeLimit {
     const fn limit(self) -> Duration {
         match self {
             Self::Forever => Duration::MAX,
@@ -177,7 +177,7 @@ impl Lease {
             access: Access::Exclusive,
             others: Vec::new(),
             options: LeaseOptions::default(),
-            wait: Wait::Forever,
+            wait: TimeLimit::Forever,
             obeys_shutdown: true,
             is_in_span: true,
             needs_admission: true,
@@ -338,19 +338,18 @@ impl Lease {
     ///
     /// # When the call takes longer
     ///
-    /// The store has a *response timeout* for each request. It is 2 s, but can grow to half the ttl if the
-    /// store is a server. The call can take longer than `at_most` in these cases:
+    /// A store counts as silent after the *progress timeout* without an answer. That is 2 s, but can grow to
+    /// half the ttl if the store is a server. The call can take longer than `at_most` in these cases:
     ///
-    /// * The store does not answer. The call fails after the response timeout or `at_most`, whichever is
-    ///   longer.
-    /// * The store is slow, and `at_most` is shorter than the response timeout. The call still acquires a
+    /// * The store is silent. The call fails after the progress timeout or `at_most`, whichever is longer.
+    /// * The store is slow, and `at_most` is shorter than the progress timeout. The call still acquires a
     ///   free lease, provided that the store answers each request within that timeout.
     /// * The wait of a [sharer](Self::shared) ends during a shared term that it may join. The sharer still
     ///   joins, which can take up to 45 s if many nodes join at once.
     /// * The holder seems to have [missed its renewal](crate::store::LeaseStore::is_overdue) when the wait
     ///   ends. The call waits up to the lease's ttl for the lease to expire.
     pub const fn wait(mut self, at_most: Duration) -> Self {
-        self.wait = Wait::For(at_most);
+        self.wait = TimeLimit::For(at_most);
         self
     }
 
@@ -372,8 +371,7 @@ impl Lease {
     /// # When the call takes longer
     ///
     /// * If the lease is free and an exclusive caller is waiting, a [sharer](Self::shared) pauses to let that
-    ///   caller go first. The pause is usually 100 ms, and at most the [store's response
-    ///   timeout](Self::wait).
+    ///   caller go first. The pause is usually 100 ms, and at most the [progress timeout](Self::wait).
     /// * If the holder seems to have [missed its renewal](crate::store::LeaseStore::is_overdue), the call
     ///   waits up to the lease's ttl for the lease to expire.
     /// * If the store's response is lost, the call retries for up to 5 s to learn whether it got the lease.
@@ -603,12 +601,14 @@ impl Lease {
             lane: Lane::of_hold(self.options.priority, self.wait.limit()),
             is_quiet,
         };
+        let progress_timeout = wait::progress_timeout(ctx.store.time_limit(), settings.timing.ttl());
+        let wait = Wait::new(begun, options.patience, self.access, progress_timeout);
         let demand = Demand {
             access: self.access,
             priority: self.options.priority,
             timing: settings.timing,
             crash_witness: self.options.crash_witness,
-            min_response_timeout: deadline::response_timeout(ctx, &options),
+            progress_timeout,
             wait: self.wait.limit(),
         };
 
@@ -617,6 +617,7 @@ impl Lease {
             outer_lease: nesting.lease_after(&choice).map(Box::new),
             choice,
             demand,
+            wait,
             options,
             settings,
             shared_work,

@@ -17,6 +17,9 @@
 //! The *roster* is the store's ordered list of waiters, and a candidate's *rank* is its position there. An
 //! attempt is *unsettled* while it is unknown whether the store granted it. It is then repeated under the
 //! same id, which makes the store repeat its answer.
+//!
+//! A hold leaves the waiting to its queue, and runs only the left half, [once for each
+//! request](Campaign::begin_request).
 
 #[doc(hidden)]
 #[deprecated = "a name of version 0.0.1; see docs/upgrading.md"]
@@ -43,8 +46,12 @@ pub use event::{Action, Event};
 pub struct Campaign {
     me: ReplicaId,
     timing: Timing,
-    /// Whether the campaign ends if another replica holds the lease.
+    /// Whether the campaign makes only one attempt.
     is_single_try: bool,
+    /// Whether the campaign ends if another replica holds the lease.
+    ends_if_held: bool,
+    /// The term whose release was sent together with the first request.
+    released_term: Option<Fence>,
     /// When the campaign times out, if it has a time limit.
     deadline: Option<Moment>,
     phase: Phase,
@@ -134,6 +141,8 @@ impl Campaign {
             me,
             timing,
             is_single_try: patience == Patience::Try,
+            ends_if_held: patience == Patience::Try,
+            released_term: None,
             deadline: if let Patience::Until(end) = patience { Some(end) } else { None },
             phase: Phase::Acquiring { repeated: false },
             rank: 0,
@@ -151,6 +160,18 @@ impl Campaign {
         let mut actions = vec![Action::Acquire { fresh: true, floor }];
         campaign.schedule_wake(&mut actions);
         (campaign, actions)
+    }
+
+    /// Begins a campaign that ends with [`Defeat::Busy`] as soon as the store names a holder, and so never
+    /// enlists or reads. `released_term` is the term whose release is sent with the first request.
+    ///
+    /// The request may outlive its caller, so the deadline of [`Patience::Until`] is left to the caller.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn begin_request(config: Config, released_term: Option<Fence>) -> (Self, Vec<Action>) {
+        let patience = if config.patience == Patience::Try { Patience::Try } else { Patience::Forever };
+        let (campaign, actions) = Self::begin(Config { patience, ..config });
+        (Self { ends_if_held: true, released_term, ..campaign }, actions)
     }
 
     /// Returns the highest fencing token seen so far.
@@ -193,6 +214,17 @@ impl Campaign {
         }
     }
 
+    /// Handles the timeout of a request that has only lost races against other replicas. The store works, so
+    /// the attempt is repeated at once, and no obstacle is recorded.
+    #[doc(hidden)]
+    pub fn on_contended(&mut self, now: Moment) -> Vec<Action> {
+        debug_assert!(matches!(self.phase, Phase::Acquiring { .. }), "no request is in flight: {self:?}");
+        let mut actions = Vec::new();
+        self.phase = Phase::Pausing { until: now, last_attempt: LastAttempt::Unsettled };
+        self.handle_deadlines(now, &mut actions);
+        actions
+    }
+
     /// Handles one event and returns what to do next. An ended campaign ignores all events.
     pub fn step(&mut self, now: Moment, event: Event) -> Vec<Action> {
         let mut actions = Vec::new();
@@ -217,7 +249,10 @@ impl Campaign {
         let Phase::Acquiring { repeated } = self.phase else { return };
         match answer {
             Acquire::Granted(granted) => self.on_granted(now, sent, granted, actions),
-            Acquire::Held(held) => self.on_held(now, held, actions),
+            Acquire::Held(held) => match self.lost_release(&held) {
+                Some(error) => self.on_store_error(now, error, LastAttempt::Unsettled, actions),
+                None => self.on_held(now, held, actions),
+            },
             // The attempt was granted once and that term is over, so nothing is left to settle.
             Acquire::Refused(error) if *error.kind() == StoreErrorKind::SpentAttempt => {
                 self.on_store_error(now, error, LastAttempt::Settled, actions);
@@ -231,6 +266,13 @@ impl Campaign {
                 self.on_store_error(now, error, LastAttempt::Unsettled, actions);
             }
         }
+    }
+
+    /// Returns the error of an unanswered request that was to release the term `held`. That request may still
+    /// arrive, and would then grant the attempt.
+    fn lost_release(&self, held: &Held) -> Option<StoreError> {
+        let Some(Obstacle::Store(error)) = &self.last_obstacle else { return None };
+        (error.is_unknown() && self.released_term == Some(held.fence)).then(|| error.clone())
     }
 
     fn on_granted(&mut self, now: Moment, sent: Moment, granted: Granted, actions: &mut Vec<Action>) {
@@ -261,7 +303,7 @@ impl Campaign {
         self.raise_floor(held.fence);
         let expiry = self.next_check_at(now, held.remaining);
         self.last_obstacle = Some(Obstacle::Held(held.clone()));
-        if self.is_single_try {
+        if self.ends_if_held {
             self.give_up(Defeat::Busy(held), actions);
             return;
         }

@@ -9,6 +9,7 @@ mod grant;
 mod handoff;
 mod properties;
 mod public_types;
+mod requests;
 mod scripts;
 mod sharing;
 mod timetable;

@@ -8,31 +8,33 @@
 //! wait for one lease.
 
 use super::{
-    handle::HoldHandle, inbox::sleep_until, pending::PendingHold, request::Abandoned,
-    shutdown::ShutdownWatch, telemetry::HoldTelemetry,
+    handle::HoldHandle,
+    inbox::sleep_until,
+    pending::PendingHold,
+    request::Abandoned,
+    shutdown::ShutdownWatch,
+    telemetry::HoldTelemetry,
+    wait::{Step, Wait},
 };
 use crate::{
     client::admission::BacklogEntry,
     context::Context,
     error::HoldError,
     observe::measurement::{Measurement, Meters},
+    queue::Progress,
 };
 use futures_util::future::{BoxFuture, Either};
 use leasehold_core::{
-    Moment, StoreError, StoreErrorKind, Verb,
-    campaign::{Defeat, Obstacle, Patience},
+    StoreError, StoreErrorKind, Verb,
+    campaign::{Defeat, Obstacle},
     sync::lock,
 };
 use std::{
     future::{Ready, poll_fn, ready},
     pin::pin,
     sync::{Arc, Mutex},
-    time::Duration,
 };
 use tokio::sync::oneshot;
-
-/// Even in a lasting overload, a try or a short wait stays in the backlog for this long.
-const MIN_STAY: Duration = Duration::from_millis(500);
 
 /// Resolves when the task of a hold has been spawned. It allocates only for a hold in the backlog.
 pub(super) type StartFuture =
@@ -42,7 +44,7 @@ pub(super) type StartFuture =
 pub(super) fn start(hold: PendingHold, needs_admission: bool) -> Result<StartFuture, HoldError> {
     let ctx = hold.node.context();
     let stopped = || Abandoned::Stopped.into_error(hold.choice.name.clone()).with_begun(false);
-    let makes_request = || !hold.joins_queue() || !hold.node.queues().is_in_use(&hold.choice);
+    let makes_request = || !hold.wait.joins_queue() || !hold.node.queues().is_in_use(&hold.choice);
     let is_admitted = !needs_admission || ctx.store.admission().try_admit(makes_request);
     if is_admitted {
         let inbox = hold.open_inbox().ok_or_else(stopped)?;
@@ -61,8 +63,8 @@ struct BackloggedHold {
     handle_rx: oneshot::Receiver<HoldHandle>,
     ctx: Context,
     shutdown: ShutdownWatch,
-    limits: TimeLimits,
-    is_exclusive: bool,
+    /// A copy of the hold's wait, which is out of reach once the hold is admitted.
+    wait: Wait,
     _count: BacklogCount,
 }
 
@@ -103,9 +105,9 @@ impl BackloggedHold {
         // A shutdown must wait for a hold that was declared with `Lease::for_term`. The term may belong to
         // another node, so register the hold itself with this node.
         let shutdown_blocker = hold.owner.term.is_some().then(|| ctx.running_holds.subscribe());
-        let limits = TimeLimits::of(&hold);
+        let mut wait = hold.wait;
         let lane = hold.options.lane;
-        let queue = hold.joins_queue().then(|| hold.choice.roster.clone());
+        let queue = hold.wait.joins_queue().then(|| hold.choice.roster.clone());
         let pending = Arc::new(Mutex::new(Some(hold)));
         let (handle_tx, handle_rx) = oneshot::channel();
         // The callback returns whether the hold was started and its handle delivered.
@@ -123,8 +125,8 @@ impl BackloggedHold {
             }
         });
         let entry = ctx.store.admission().enqueue(&ctx.internal_runtime, lane, queue, on_admission);
-        let is_exclusive = !access.is_shared();
-        Self { entry, pending, handle_rx, ctx, shutdown, limits, is_exclusive, _count: count }
+        wait.on_backlogged(entry.lane_age);
+        Self { entry, pending, handle_rx, ctx, shutdown, wait, _count: count }
     }
 
     /// Waits until the task of the hold is spawned. On a timeout or a shutdown, removes the hold from the
@@ -163,41 +165,35 @@ impl BackloggedHold {
         Err(abandoned.into_error(hold.choice.name).with_begun(false))
     }
 
-    /// Waits for admission until the caller's own deadline. A try or a short wait must survive a burst or a
-    /// slow store, so it stays until its lane is as old as the store's response timeout. More time would only
-    /// prolong a lasting overload.
+    /// Waits for admission, a shutdown or the end of the wait.
     async fn wait_for_admission(&mut self) -> WaitOutcome {
-        if let Some(outcome) = self.wait_until(self.limits.deadline(Duration::ZERO)).await {
-            return outcome;
-        }
-        if self.is_exclusive {
-            // With its wait over, the caller will send its own request, so it must be admitted separately
-            // from the others that queue for the lease.
-            self.entry.leave_queue();
-        }
-        let stay = self.limits.min_response_timeout.saturating_sub(self.entry.lane_age).max(MIN_STAY);
-        self.wait_until(self.limits.deadline(stay)).await.unwrap_or(WaitOutcome::TimedOut)
-    }
-
-    /// Waits for admission or a shutdown. Returns `None` if the hold is still in the backlog at `deadline`.
-    async fn wait_until(&mut self, deadline: Option<Moment>) -> Option<WaitOutcome> {
-        while deadline.is_none_or(|deadline| self.ctx.now() < deadline) {
-            let outcome = tokio::select! {
+        loop {
+            let wake_at = match self.wait.step(self.ctx.now(), Progress::default()) {
+                Step::Continue(wake_at) => wake_at,
+                Step::Overtime => {
+                    // An exclusive caller will now send its own request, so it must be admitted separately
+                    // from the others that queue for the lease.
+                    if !self.wait.access().is_shared() {
+                        self.entry.leave_queue();
+                    }
+                    continue;
+                }
+                Step::GiveUp => return WaitOutcome::TimedOut,
+            };
+            return tokio::select! {
                 biased;
                 result = &mut self.handle_rx => match result {
                     Ok(handle) => WaitOutcome::Started(handle),
                     // The backlog dropped the sender without starting the hold: see `try_spawn`.
-                    Err(_) if self.limits.have_expired(self.ctx.now()) => WaitOutcome::TimedOut,
+                    Err(_) if self.wait.is_too_late_to_admit(self.ctx.now()) => WaitOutcome::TimedOut,
                     Err(_) => WaitOutcome::Stopped,
                 },
                 // This comes before all timers, because they panic once the node's runtime has shut down.
                 _ = self.ctx.root.wait(None) => WaitOutcome::Stopped,
                 _ = self.shutdown.next(&self.ctx) => WaitOutcome::Stopped,
-                () = sleep_until(&self.ctx, deadline) => continue,
+                () = sleep_until(&self.ctx, wake_at) => continue,
             };
-            return Some(outcome);
         }
-        None
     }
 }
 
@@ -205,45 +201,11 @@ impl BackloggedHold {
 /// `pending`.
 fn try_spawn(pending: &mut Option<PendingHold>) -> Option<HoldHandle> {
     let hold = pending.as_ref()?;
-    if TimeLimits::of(hold).have_expired(hold.node.context().now()) {
+    if hold.wait.is_too_late_to_admit(hold.node.context().now()) {
         return None;
     }
     let inbox = hold.open_inbox()?;
     Some(pending.take()?.spawn(inbox))
-}
-
-/// For how long a hold may stay in the backlog.
-struct TimeLimits {
-    begun: Moment,
-    /// The time limit that the caller has set.
-    patience: Patience,
-    /// How long the store may take to answer one request.
-    min_response_timeout: Duration,
-}
-
-impl TimeLimits {
-    const fn of(hold: &PendingHold) -> Self {
-        Self {
-            begun: hold.options.begun,
-            patience: hold.options.patience,
-            min_response_timeout: hold.demand.min_response_timeout,
-        }
-    }
-
-    /// Returns the caller's deadline, extended to at least `min_wait` after the call began. `None` if the
-    /// wait has no limit.
-    fn deadline(&self, min_wait: Duration) -> Option<Moment> {
-        match self.patience {
-            Patience::Forever => None,
-            Patience::Try => Some(self.begun.after(min_wait)),
-            Patience::Until(deadline) => Some(deadline.max(self.begun.after(min_wait))),
-        }
-    }
-
-    /// Returns whether even the longest extension of the wait is over.
-    fn have_expired(&self, now: Moment) -> bool {
-        self.deadline(self.min_response_timeout).is_some_and(|deadline| now >= deadline)
-    }
 }
 
 /// Builds the failure of a hold that timed out in the backlog. No request was sent, so its outcome is not

@@ -9,6 +9,7 @@ use super::{
     shutdown::Owner,
     task::HoldTask,
     telemetry::HoldTelemetry,
+    wait::Wait,
 };
 use crate::{
     acquisition::AcquireOptions,
@@ -27,6 +28,7 @@ pub(super) struct PendingHold {
     pub(super) node: Node,
     pub(super) choice: LeaseChoice,
     pub(super) demand: Demand,
+    pub(super) wait: Wait,
     pub(super) options: AcquireOptions,
     pub(super) settings: Settings,
     /// A lease that the calling work holds, and whose name sorts after the requested one. That violates the
@@ -45,12 +47,6 @@ pub(super) struct PendingHold {
 }
 
 impl PendingHold {
-    /// Returns whether the hold joins the queue of its lease. An exclusive `try_once` asks the store
-    /// directly.
-    pub(super) const fn joins_queue(&self) -> bool {
-        !self.demand.is_try() || self.demand.access.is_shared()
-    }
-
     /// Registers the hold with its node. Returns `None` if the node has ended, or its shutdown refuses the
     /// hold.
     pub(super) fn open_inbox(&self) -> Option<Inbox> {
@@ -61,13 +57,14 @@ impl PendingHold {
     pub(super) fn spawn(self, inbox: Inbox) -> HoldHandle {
         // Take the queue position before spawning, because tasks do not start in the order in which they are
         // spawned.
-        let ticket = self.joins_queue().then(|| {
+        let ticket = self.wait.joins_queue().then(|| {
             let caller = Caller { demand: self.demand, on_event: inbox.callback(Msg::Queue) };
             Ticket::take(&inbox.ctx, self.node.queues(), &self.choice, caller)
         });
         let (feed, standings) = Standings::open();
         let task = HoldTask {
             ticket,
+            wait: self.wait,
             telemetry: self.telemetry,
             outer_lease: self.outer_lease,
             choice: self.choice,

@@ -1,16 +1,16 @@
 //! A hold's request for one lease. The request is retried until the store grants the lease or names its
 //! holder. Waiting for that holder is left to the queue.
 //!
-//! The retries are decided by a *campaign*, a pure state machine whose actions this module carries out. A
-//! request for shared access is called a *join*.
+//! The retries are decided by a *campaign*, a pure state machine whose actions this module carries out. The
+//! caller's [`Wait`] decides how long it stays for them. A request for shared access is called a *join*.
 //!
 //! When a caller gives up, the next caller can *inherit* its request. Under overload, the first caller is
 //! always about to time out, so nobody would be served if each undid its own request.
 
 use super::{
     contention::ContentionProbe,
-    deadline::{Deadline, response_timeout},
     inbox::{Inbox, Msg, earliest},
+    wait::{Step, Wait},
 };
 use crate::{
     acquisition::{AcquireOptions, Acquisition, Win},
@@ -22,10 +22,10 @@ use crate::{
 };
 use leasehold_core::{
     Acquire, AttemptId, Fence, Held, LeaseName, Moment, StoreErrorKind,
-    campaign::{Action, Defeat, Event, Obstacle, Patience},
+    campaign::{Action, Defeat, Event},
     store::ShareMode,
 };
-use std::{future::pending, ops::ControlFlow};
+use std::{future::pending, ops::ControlFlow, time::Duration};
 use tokio::sync::oneshot;
 
 /// The outcome of a request.
@@ -66,8 +66,6 @@ impl Abandoned {
 pub(super) struct Request {
     acquisition: Acquisition,
     mode: AcquireMode,
-    /// The term whose release is sent together with this request.
-    released_term: Option<Fence>,
     /// When the request began, or was last seen to contend with other sharers.
     asked_at: Moment,
     /// When the request was last sent.
@@ -81,28 +79,13 @@ pub(super) struct Request {
     is_inherited: bool,
     /// Detects whether a slow join is competing with other sharers.
     contention: ContentionProbe,
-    /// Whether the attempt was resent after an unknown outcome that the campaign has not been told about.
-    is_resent: bool,
-}
-
-/// Whether the caller of a request is in the queue.
-#[derive(Clone, Copy)]
-pub(super) enum CallerPosition<'a> {
-    /// The caller waits in the queue under this ticket.
-    InQueue(&'a Ticket),
-    /// The caller bypasses the queue. `answered_at` is the time of the store's last answer to it.
-    Outside { answered_at: Option<Moment> },
 }
 
 impl Request {
     /// Creates a request whose attempt ids share their prefix with `id`.
-    pub(super) fn new(ctx: &Context, mut options: AcquireOptions, mode: AcquireMode, id: AttemptId) -> Self {
-        if options.patience != Patience::Try {
-            // `run` enforces the deadline, because it changes when the request is inherited.
-            options.patience = Patience::Forever;
-        }
-        let (acquisition, actions) = Acquisition::begin_request(ctx.clone(), options, id);
-        let released_term = mode.released_term();
+    pub(super) fn new(ctx: &Context, options: AcquireOptions, mode: AcquireMode, id: AttemptId) -> Self {
+        let (acquisition, actions) =
+            Acquisition::begin_request(ctx.clone(), options, id, mode.released_term());
         let now = ctx.now();
         let mut contention = ContentionProbe::default();
         if matches!(mode, AcquireMode::Shared(_)) {
@@ -111,9 +94,7 @@ impl Request {
         Self {
             acquisition,
             contention,
-            is_resent: false,
             mode,
-            released_term,
             asked_at: now,
             sent_at: now,
             actions,
@@ -135,11 +116,11 @@ impl Request {
 
     /// Offers the request to the next caller if it may have been granted. A request that hangs is undone
     /// instead, because each caller that inherited it would fail.
-    pub(super) fn hand_over(self, ticket: &Ticket) {
-        let Acquisition { ctx, options, campaign, .. } = &self.acquisition;
+    pub(super) fn hand_over(self, ticket: &Ticket, progress_timeout: Duration) {
+        let Acquisition { ctx, campaign, .. } = &self.acquisition;
         let is_unanswered = self.answer_rx.as_ref().is_some_and(oneshot::Receiver::is_empty);
-        let appears_hung = is_unanswered
-            && ctx.now().since(self.sent_at.max(self.asked_at)) > response_timeout(ctx, options);
+        let appears_hung =
+            is_unanswered && ctx.now().since(self.sent_at.max(self.asked_at)) > progress_timeout;
         if campaign.is_unsettled() && !appears_hung {
             ticket.hand_over(Box::new(self));
         }
@@ -155,42 +136,25 @@ impl Request {
             || (held.by.is_shared() && matches!(self.mode, AcquireMode::Shared(ShareMode::BeginOnly)))
     }
 
-    /// Drives the request until it is answered or `deadline` passes. Without a deadline, only a `try_once`
-    /// times out.
+    /// Drives the request until it is answered or `wait` gives up. `ticket` is set if the caller is in the
+    /// queue.
     pub(super) async fn run(
         &mut self,
         inbox: &mut Inbox,
-        position: CallerPosition<'_>,
-        deadline: Option<Deadline>,
+        wait: &mut Wait,
+        ticket: Option<&Ticket>,
     ) -> Result<Answer, Abandoned> {
         loop {
             let campaign_wake_at = match self.perform_actions() {
                 ControlFlow::Continue(wake_at) => wake_at,
                 ControlFlow::Break(result) => return result,
             };
+            self.report_failure(wait, ticket);
 
-            // A known holder ends the request. A store failure is reported, and may shorten the wait.
-            let now = inbox.ctx.now();
-            let mut give_up_at = deadline.and_then(|deadline| self.give_up_at(now, deadline, position));
-            match self.acquisition.campaign.obstacle().cloned() {
-                Some(Obstacle::Held(held)) => return Ok(Answer::Held(held)),
-                Some(store_obstacle) => {
-                    self.acquisition.log_obstacle();
-                    if let CallerPosition::InQueue(ticket) = position {
-                        ticket.on_obstacle(store_obstacle);
-                    }
-                    // The request has failed rather than being slow, so do not extend the caller's limit.
-                    if let Some(end_of_wait) = deadline.and_then(|deadline| deadline.end_of_wait()) {
-                        give_up_at = Some(end_of_wait);
-                    }
-                }
-                None => {}
-            }
-
-            // Wait for the answer. Past the deadline, accept only one that has already arrived.
-            let answer = if give_up_at.is_some_and(|at| now >= at) {
-                self.take_answer_or_time_out()?
-            } else {
+            // Wait for the answer. Once the wait is over, accept only one that has already arrived.
+            let progress = ticket.map_or_else(Progress::default, Ticket::progress);
+            let step = wait.step(inbox.ctx.now(), Progress { asked_at: Some(self.asked_at), ..progress });
+            let answer = if let Step::Continue(give_up_at) = step {
                 self.contention.read_if_due(&inbox.ctx, &self.acquisition.options.name);
                 let wake_at = earliest([campaign_wake_at, give_up_at, self.contention.next_read]);
                 tokio::select! {
@@ -203,12 +167,14 @@ impl Request {
                     answer = next_answer(&mut self.answer_rx) => answer,
                     is_contended = self.contention.next_result(&self.acquisition.ctx) => {
                         if is_contended {
-                            self.on_contention(position);
+                            self.on_contention(ticket);
                         }
                         self.actions = self.acquisition.step(Event::Wake);
                         continue;
                     }
                 }
+            } else {
+                self.take_answer_or_time_out()?
             };
             if !inbox.is_node_alive() {
                 return Err(Abandoned::Stopped);
@@ -219,7 +185,7 @@ impl Request {
                 self.acquisition.forget_attempt();
                 return Ok(Answer::AskAgain);
             };
-            self.on_answer(acquired);
+            self.on_answer(acquired, wait.progress_timeout());
         }
     }
 
@@ -239,11 +205,20 @@ impl Request {
                 Action::GiveUp(Defeat::Busy(held)) => return ControlFlow::Break(Ok(Answer::Held(held))),
                 Action::GiveUp(_) if self.is_inherited => return ControlFlow::Break(Ok(Answer::AskAgain)),
                 Action::GiveUp(defeat) => return ControlFlow::Break(Err(Abandoned::Defeat(defeat))),
-                // These actions serve to wait for a holder, which is the job of the queue.
-                Action::Enlist | Action::ReadRecord => {}
+                Action::Enlist | Action::ReadRecord => unreachable!("a request does not wait for a holder"),
             }
         }
         ControlFlow::Continue(wake_at)
+    }
+
+    /// Tells the log, the queue and the wait if the request has failed so far.
+    fn report_failure(&mut self, wait: &mut Wait, ticket: Option<&Ticket>) {
+        let Some(obstacle) = self.acquisition.campaign.obstacle().cloned() else { return };
+        self.acquisition.log_obstacle();
+        if let Some(ticket) = ticket {
+            ticket.on_obstacle(obstacle);
+        }
+        wait.on_failure();
     }
 
     /// Takes the store's answer if it has already arrived, and otherwise fails with a timeout.
@@ -256,62 +231,34 @@ impl Request {
         Err(Abandoned::Defeat(self.acquisition.campaign.timed_out()))
     }
 
-    /// Passes the store's answer to the campaign, unless the request is resent instead.
-    fn on_answer(&mut self, mut acquired: Acquired) {
-        let was_resent = self.resend_contended_join(&mut acquired.answer);
-        if was_resent {
+    /// Passes the store's answer to the campaign.
+    fn on_answer(&mut self, mut acquired: Acquired, progress_timeout: Duration) {
+        if self.is_lost_to_contention(&acquired.answer, progress_timeout) {
+            self.actions = self.acquisition.campaign.on_contended(self.acquisition.ctx.now());
             return;
         }
         if self.is_inherited {
             // The term does not belong in the trace of the caller that has left.
             acquired.trace = self.acquisition.options.trace.clone();
         }
-        mark_unknown_if_release_pending(
-            &mut acquired,
-            self.released_term,
-            self.acquisition.campaign.obstacle(),
-        );
         self.actions = self.acquisition.on_answer(acquired);
+    }
+
+    /// Returns whether `answer` is the timeout of a join that was recently seen contending.
+    fn is_lost_to_contention(&self, answer: &Acquire, progress_timeout: Duration) -> bool {
+        let is_recent =
+            |seen_at| seen_at > self.sent_at && self.acquisition.ctx.now().since(seen_at) < progress_timeout;
+        matches!(answer, Acquire::Unknown(error) if matches!(error.kind(), StoreErrorKind::TimedOut(_)))
+            && self.contention.seen_at.is_some_and(is_recent)
     }
 
     /// Records that this join is contending with other sharers. That shows that the store is responding, so
     /// it counts as progress for this caller and for those that wait for the join.
-    fn on_contention(&mut self, position: CallerPosition<'_>) {
+    fn on_contention(&mut self, ticket: Option<&Ticket>) {
         self.asked_at = self.acquisition.ctx.now();
-        if let CallerPosition::InQueue(ticket) = position {
+        if let Some(ticket) = ticket {
             ticket.on_contention();
         }
-    }
-
-    /// Resends a join that timed out under contention, which is not a store failure. Returns whether it was
-    /// resent.
-    ///
-    /// If `answer` refuses a join that was resent earlier, this may change it to `Unknown`.
-    fn resend_contended_join(&mut self, answer: &mut Acquire) -> bool {
-        let Acquisition { ctx, options, campaign, .. } = &self.acquisition;
-        let is_recent = |seen_at: Moment| {
-            seen_at > self.sent_at && ctx.now().since(seen_at) < response_timeout(ctx, options)
-        };
-        if let Acquire::Unknown(error) = answer
-            && matches!(error.kind(), StoreErrorKind::TimedOut(_))
-            && self.contention.seen_at.is_some_and(is_recent)
-        {
-            let is_fresh = false;
-            self.send(is_fresh, campaign.floor());
-            self.actions = self.acquisition.step(Event::Wake);
-            self.is_resent = true;
-            return true;
-        }
-        let answers_resend = std::mem::take(&mut self.is_resent);
-        if answers_resend
-            && let Acquire::Refused(error) = answer
-            && *error.kind() != StoreErrorKind::SpentAttempt
-        {
-            // Only the resent request was refused. The earlier one may have been granted, so make the
-            // campaign find out.
-            *answer = Acquire::Unknown(error.clone().with_unknown(true));
-        }
-        false
     }
 
     /// Sends the request, under a new attempt id if `is_fresh`. A grant's fencing token will exceed `floor`.
@@ -322,24 +269,6 @@ impl Request {
         let done = Reply::new(move |acquired| drop(answer_tx.send(acquired)));
         let request = self.acquisition.request(is_fresh, floor, self.mode.take_for_request(), done);
         let _ = self.acquisition.ctx.store_client.cast(request);
-    }
-
-    /// Returns when the caller stops waiting for this request, or `None` if no deadline applies.
-    fn give_up_at(&self, now: Moment, deadline: Deadline, position: CallerPosition<'_>) -> Option<Moment> {
-        let end = deadline.at(now, || self.progress(position))?;
-        // Once the store has answered a `try_once`, the request's own timeout replaces the deadline.
-        let uses_request_timeout =
-            now >= end && !self.is_inherited && deadline.is_answered_try(self.progress(position));
-        if uses_request_timeout { None } else { Some(end) }
-    }
-
-    /// Returns when the store was last asked and last answered, from which the deadline is computed.
-    fn progress(&self, position: CallerPosition<'_>) -> Progress {
-        let answered_at = match position {
-            CallerPosition::InQueue(ticket) => ticket.progress().answered_at,
-            CallerPosition::Outside { answered_at } => answered_at,
-        };
-        Progress { answered_at, asked_at: Some(self.asked_at) }
     }
 }
 
@@ -354,22 +283,6 @@ async fn next_answer(in_flight: &mut Option<oneshot::Receiver<Option<Acquired>>>
         }
     }
     pending().await
-}
-
-/// Turns `Held` into `Unknown` if the holder is the term that an earlier, unanswered request was to release.
-/// That request may still arrive, and would then grant the attempt.
-fn mark_unknown_if_release_pending(
-    acquired: &mut Acquired,
-    released_term: Option<Fence>,
-    obstacle: Option<&Obstacle>,
-) {
-    if let Acquire::Held(held) = &acquired.answer
-        && Some(held.fence) == released_term
-        && let Some(Obstacle::Store(error)) = obstacle
-        && error.is_unknown()
-    {
-        acquired.answer = Acquire::Unknown(error.clone());
-    }
 }
 
 /// Waits for the next message of the waiting phase, in which a stop ends the hold at once.

@@ -1,6 +1,6 @@
 //! [`Semaphore`], a set of leases of which a caller holds any one.
 
-use super::{Lease, LeaseGuard, Wait};
+use super::{Lease, LeaseGuard, TimeLimit};
 use crate::{
     error::{ConfigError, HoldError},
     finished::Finished,
@@ -67,7 +67,7 @@ impl Semaphore {
     /// # }
     /// ```
     pub const fn wait(mut self, at_most: Duration) -> Self {
-        self.lease.wait = Wait::For(at_most);
+        self.lease.wait = TimeLimit::For(at_most);
         self
     }
 

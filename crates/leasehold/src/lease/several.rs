@@ -9,7 +9,7 @@
 //! round waits for a later one, all are released, and a new round begins if the caller has time left.
 
 use super::{
-    Lease, Verbosity, Wait,
+    Lease, TimeLimit, Verbosity,
     erased::{ErasedOutput, ErasedWork},
     handle::{EndedHold, HoldHandle, join_all},
     holding::WorkSite,
@@ -257,10 +257,10 @@ impl MultiHold {
     }
 
     /// Returns how long to wait for the next lease.
-    fn next_wait(&self) -> Wait {
+    fn next_wait(&self) -> TimeLimit {
         match self.lease.wait {
-            Wait::Forever | Wait::For(Duration::ZERO) => self.lease.wait,
-            Wait::For(_) => Wait::For(self.time_left().max(MIN_WAIT)),
+            TimeLimit::Forever | TimeLimit::For(Duration::ZERO) => self.lease.wait,
+            TimeLimit::For(_) => TimeLimit::For(self.time_left().max(MIN_WAIT)),
         }
     }
 

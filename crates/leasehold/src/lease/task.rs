@@ -8,6 +8,7 @@ use super::{
     long_wait::LongWait,
     request::Abandoned,
     telemetry::HoldTelemetry,
+    wait::Wait,
     wait_span::WaitSpan,
     waiting::{Waiting, WonPlace},
 };
@@ -34,6 +35,7 @@ pub(super) struct HoldReport {
 pub(super) struct HoldTask {
     /// The position in the queue. `None` for an exclusive `try_once`, which bypasses the queue.
     pub(super) ticket: Option<Ticket>,
+    pub(super) wait: Wait,
     /// Set if the start of the hold was already reported, while it waited for a saturated store.
     pub(super) telemetry: Option<HoldTelemetry>,
     /// A lease that the calling work holds, and whose name sorts after the requested one. That violates the
@@ -106,7 +108,7 @@ impl HoldTask {
             &mut self.inbox,
             &self.choice,
             &self.options,
-            self.access,
+            self.wait,
             self.priority,
             span,
             LongWait::new(self.options.begun, self.outer_lease.take()),

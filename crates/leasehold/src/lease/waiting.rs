@@ -4,17 +4,14 @@
 //! A caller in a queue sends one [`Request`] for each offer that the queue makes. An exclusive `try_once`
 //! bypasses the queue, and asks for each place in turn.
 //!
-//! A *place* is one of the leases that would satisfy the caller: a semaphore has several, and a plain lease
-//! has exactly one. A *sharer* asks for shared access. The *roster* is the store's list of waiters, and a
-//! *barrier* is an entry in it that keeps new sharers out, so that the term of crashed sharers can expire.
-//! An *obstacle* is the holder or the store error that keeps the caller from a lease. The *messenger* is the
-//! node's actor that reads and writes rosters.
+//! The [`Wait`] decides when the caller gives up, and this module acts for it. An *obstacle* is the holder or
+//! the store error that keeps the caller from a lease. Other words are in `docs/glossary.md`.
 
 use super::{
-    deadline::Deadline,
     inbox::{Inbox, Msg, earliest},
     long_wait::{self, LongWait},
-    request::{Abandoned, Answer, CallerPosition, Request, next_unless_stopped},
+    request::{Abandoned, Answer, Request, next_unless_stopped},
+    wait::{EXAMINE_SHARERS_TIMEOUT, Step, Wait},
     wait_span::WaitSpan,
 };
 use crate::{
@@ -27,7 +24,7 @@ use crate::{
     support::{reply::Reply, seed},
 };
 use leasehold_core::{
-    AttemptId, Candidacy, Held, Moment,
+    AttemptId, Candidacy, Held,
     campaign::{Defeat, Obstacle, Patience},
     roster::Barrier,
     store::{ShareMode, Sharers},
@@ -36,12 +33,6 @@ use std::{
     collections::{BTreeMap, VecDeque},
     time::Duration,
 };
-
-/// How often a lease whose renewal seems overdue is requested, to find out whether its holder is alive.
-const OVERDUE_POLL_INTERVAL: Duration = Duration::from_secs(2);
-/// How long an exclusive caller that has timed out still waits for the sharers to be read and a barrier to be
-/// set.
-const EXAMINE_SHARERS_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The lease that a hold has acquired, with its index among the requested places.
 pub(super) struct WonPlace {
@@ -62,16 +53,10 @@ pub(super) struct Waiting<'a> {
     inbox: &'a mut Inbox,
     choice: &'a LeaseChoice,
     options: &'a AcquireOptions,
-    access: Access,
+    wait: Wait,
     priority: i32,
-    deadline: Deadline,
-    /// When the store last answered. Only tracked here while the caller is outside the queue.
-    answered_at: Option<Moment>,
     /// The places that this caller has found held, by a request or a read, with their holders.
     refusals: BTreeMap<usize, Held>,
-    /// Whether the caller has no time left to wait: it used `try_once`, or is a sharer past its time limit.
-    /// The queue may still serve or dismiss such a sharer.
-    is_impatient: bool,
     span: Option<&'a mut WaitSpan>,
     long_wait: LongWait,
 }
@@ -81,25 +66,13 @@ impl<'a> Waiting<'a> {
         inbox: &'a mut Inbox,
         choice: &'a LeaseChoice,
         options: &'a AcquireOptions,
-        access: Access,
+        mut wait: Wait,
         priority: i32,
         span: Option<&'a mut WaitSpan>,
         long_wait: LongWait,
     ) -> Self {
-        let deadline = Deadline::new(&inbox.ctx, options);
-        Self {
-            inbox,
-            choice,
-            options,
-            access,
-            priority,
-            deadline,
-            answered_at: None,
-            refusals: BTreeMap::new(),
-            is_impatient: options.patience == Patience::Try,
-            span,
-            long_wait,
-        }
+        wait.on_admitted();
+        Self { inbox, choice, options, wait, priority, refusals: BTreeMap::new(), span, long_wait }
     }
 
     /// Waits in the queue, or asks once for each place if there is no ticket. The ticket is kept only if the
@@ -135,8 +108,7 @@ impl<'a> Waiting<'a> {
         Box::pin(self.leave_queue(queue_ticket, refusal)).await
     }
 
-    /// Leaves the queue without having been served. An exclusive caller with a short wait then asks for the
-    /// places that may be free, so that it succeeds whenever `try_once` would.
+    /// Leaves the queue without having been served, and makes a last try if the wait has one.
     async fn leave_queue(
         &mut self,
         ticket: Ticket,
@@ -148,19 +120,18 @@ impl<'a> Waiting<'a> {
             _ => None,
         };
 
+        let has_last_try = self.wait.on_queue_left(ticket.progress());
         let mut untried_places = Vec::new();
         if let Some(Obstacle::Held(held)) = refusal {
             // The store need not be asked again, but `try_places` checks whether this holder is overdue.
             self.refusals.insert(ONLY_PLACE, held);
-        } else if self.is_impatient {
+        } else if self.wait.is_impatient() {
             if blockers.is_none() && self.refusals.is_empty() {
                 // Nothing kept this sharer from joining a shared term. If the obstacle is such a term,
                 // discard it, because the real cause is the unresponsive store.
                 obstacle.take_if(|last| matches!(last, Obstacle::Held(held) if held.by.is_shared()));
             }
-        } else if self.deadline.awaits_answers {
-            // The deadline allows extra time, so try the places that are not known to be held.
-            self.answered_at = ticket.progress().answered_at;
+        } else if has_last_try {
             untried_places = ticket.free_places();
             untried_places.retain(|place| !self.refusals.contains_key(place));
         }
@@ -178,7 +149,7 @@ impl<'a> Waiting<'a> {
     /// barrier; see [`Self::examine_sharers`]. An exclusive caller stays in the roster until this returns, so
     /// that no new sharer joins before the barrier is set.
     async fn find_blockers(&mut self, ticket: &Ticket, held: &Held) -> Result<Option<String>, Abandoned> {
-        if self.access.is_shared() {
+        if self.wait.access().is_shared() {
             self.examine_sharers(held, Reply::new(drop));
             return Ok(ticket.blocker().map(|blocker| blocker.to_string()));
         }
@@ -211,7 +182,7 @@ impl<'a> Waiting<'a> {
     fn examine_sharers(&self, held: &Held, done: Reply<Option<Sharers>>) {
         let ctx = &self.inbox.ctx;
         let name = &self.choice.name;
-        let needs_term_to_end = match self.access {
+        let needs_term_to_end = match self.wait.access() {
             Access::Exclusive => true,
             // A sharer cannot join a term whose fencing token is below the highest that its node has seen.
             Access::Shared => ctx.floors.get(name) > Some(held.fence),
@@ -225,7 +196,7 @@ impl<'a> Waiting<'a> {
     /// Handles the queue's events until the wait is over.
     async fn wait_in_queue(&mut self, ticket: &mut Ticket) -> Result<QueueOutcome, Abandoned> {
         loop {
-            let end = self.queue_deadline(ticket);
+            let end = self.wait.deadline(self.inbox.ctx.now(), ticket.progress());
             let msg = next_unless_stopped(self.inbox, earliest([end, self.long_wait.log_at])).await;
             if let Some(span) = &mut self.span {
                 span.on_obstacle(ticket.obstacle().as_ref());
@@ -236,42 +207,13 @@ impl<'a> Waiting<'a> {
                     return Ok(outcome);
                 }
             }
-            let now = self.inbox.ctx.now();
-            // Compute the deadline again, because an answer from the store may have extended it.
-            let has_timed_out = self.queue_deadline(ticket).is_some_and(|end| now >= end);
-            if has_timed_out {
-                let stays_in_queue = self.try_extend_wait(ticket);
-                if !stays_in_queue {
-                    return Ok(QueueOutcome::TimedOut);
-                }
+            match self.wait.step(self.inbox.ctx.now(), ticket.progress()) {
+                Step::Continue(_) => {}
+                Step::Overtime => ticket.on_impatient(),
+                Step::GiveUp => return Ok(QueueOutcome::TimedOut),
             }
             self.long_wait.log_if_due(&self.inbox.ctx, &self.choice.name, ticket);
         }
-    }
-
-    /// Returns when the caller leaves the queue, or `None` if it waits without a limit.
-    fn queue_deadline(&self, ticket: &Ticket) -> Option<Moment> {
-        if self.is_impatient {
-            self.deadline.at(self.inbox.ctx.now(), || ticket.progress())
-        } else {
-            self.deadline.end_of_wait()
-        }
-    }
-
-    /// Keeps a sharer in the queue past its time limit if it may still be served, and returns whether it
-    /// stays. It may have been waiting only for this node, or for an exclusive caller that has left
-    /// unnoticed. A sharer that stays is marked as impatient, here and in the queue, so this succeeds at most
-    /// once.
-    fn try_extend_wait(&mut self, ticket: &Ticket) -> bool {
-        if !self.access.is_shared() || self.is_impatient {
-            return false;
-        }
-        if has_shared_term(ticket) || self.deadline.awaits_answers {
-            self.deadline.awaits_answers = true;
-            self.is_impatient = true;
-            ticket.on_impatient();
-        }
-        self.is_impatient
     }
 
     /// Handles an event of the queue, and runs the request that it allows. Returns `None` if the caller keeps
@@ -281,6 +223,7 @@ impl<'a> Waiting<'a> {
         event: QueueEvent,
         ticket: &mut Ticket,
     ) -> Result<Option<QueueOutcome>, Abandoned> {
+        let is_inherited = matches!(event, QueueEvent::Inherited { .. });
         let (place, mut request) = match event {
             QueueEvent::Offer(Offer { place, mode, id }) => {
                 if let Some(span) = &mut self.span
@@ -305,28 +248,14 @@ impl<'a> Waiting<'a> {
             }
         };
 
-        let deadline = self.request_deadline(place, ticket);
-        let answer = request.run(self.inbox, CallerPosition::InQueue(ticket), Some(deadline)).await;
+        self.wait.on_offer(self.refusals.contains_key(&place), is_inherited, ticket.progress());
+        let answer = request.run(self.inbox, &mut self.wait, Some(ticket)).await;
         let is_inconclusive = matches!(&answer, Ok(Answer::Held(held)) if request.is_inconclusive(held));
-        if answer.is_err() {
-            request.hand_over(ticket);
+        match answer {
+            Ok(_) => self.wait.on_answer(self.inbox.ctx.now()),
+            Err(_) => request.hand_over(ticket, self.wait.progress_timeout()),
         }
         self.on_answer(place, answer, is_inconclusive, ticket)
-    }
-
-    /// Returns the deadline for a request that the queue has offered.
-    fn request_deadline(&self, place: usize, ticket: &Ticket) -> Deadline {
-        let mut deadline = self.deadline;
-        // A caller that was already refused this place has had its one try, and gets no extra time.
-        if !self.is_impatient && self.refusals.contains_key(&place) {
-            deadline.awaits_answers = false;
-        }
-        // Extend the deadline for joining a shared term. Otherwise a sharer with a long wait could fail where
-        // one with a short wait, which always gets the extension, would succeed.
-        if self.access.is_shared() && deadline.end_of_wait().is_some() && has_shared_term(ticket) {
-            deadline.awaits_answers = true;
-        }
-        deadline
     }
 
     /// Reports the outcome of a request to the queue. Returns `None` if the caller keeps waiting.
@@ -339,7 +268,7 @@ impl<'a> Waiting<'a> {
     ) -> Result<Option<QueueOutcome>, Abandoned> {
         match answer {
             Ok(Answer::Granted(win)) => {
-                if self.access.is_shared() {
+                if self.wait.access().is_shared() {
                     ticket.on_joined(win.to_join(self.options.timing));
                 } else {
                     ticket.on_granted(place, win.claim.grant.fence(), win.remaining);
@@ -349,7 +278,7 @@ impl<'a> Waiting<'a> {
             Ok(Answer::Held(held)) => {
                 self.refusals.insert(place, held.clone());
                 ticket.on_refused(Some(held.clone()));
-                if self.is_impatient && !is_inconclusive {
+                if self.wait.is_impatient() && !is_inconclusive {
                     return Ok(Some(QueueOutcome::Refused(Some(Obstacle::Held(held)))));
                 }
             }
@@ -373,7 +302,6 @@ impl<'a> Waiting<'a> {
         mut last: Option<Obstacle>,
     ) -> Result<WonPlace, Abandoned> {
         let is_try = self.options.patience == Patience::Try;
-        let deadline = if is_try { None } else { Some(self.deadline) };
         let mut places = VecDeque::from(places);
         let mut has_read_places = false;
         while let Some(place) = places.pop_front() {
@@ -383,10 +311,8 @@ impl<'a> Waiting<'a> {
                 AcquireMode::Plain,
                 AttemptId::random(),
             );
-            let answer = request
-                .run(self.inbox, CallerPosition::Outside { answered_at: self.answered_at }, deadline)
-                .await?;
-            self.answered_at = Some(self.inbox.ctx.now());
+            let answer = request.run(self.inbox, &mut self.wait, None).await?;
+            self.wait.on_answer(self.inbox.ctx.now());
             match answer {
                 Answer::Granted(win) => return Ok(WonPlace { place, win }),
                 Answer::Held(held) => {
@@ -423,10 +349,10 @@ impl<'a> Waiting<'a> {
         let done = self.inbox.callback(Msg::Places).reply(|records| records);
         let places = self.choice.places.clone();
         let _ = self.inbox.ctx.messenger.cast(MessengerMsg::ReadPlaces { places, done });
-        let within = self.deadline.response_timeout;
+        let within = self.wait.progress_timeout();
         let reply = self.wait_for_reply(within, |msg| matches!(msg, Msg::Places(_))).await?;
         let Some(Msg::Places(records)) = reply else { return Ok(()) };
-        self.answered_at = Some(self.inbox.ctx.now());
+        self.wait.on_answer(self.inbox.ctx.now());
         for place in std::mem::take(untried_places) {
             match records[place].as_ref().and_then(held_in) {
                 Some(held) if !held.reserved => _ = self.refusals.insert(place, held),
@@ -447,14 +373,14 @@ impl<'a> Waiting<'a> {
         mut remaining: Duration,
     ) -> Result<Option<Box<Win>>, Abandoned> {
         while self.inbox.ctx.store.is_overdue(&self.choice.places[place]).await {
-            let retry_at = self.inbox.ctx.now().after(remaining.min(OVERDUE_POLL_INTERVAL));
+            let retry_at = self.wait.on_overdue(self.inbox.ctx.now(), remaining);
             while self.inbox.ctx.now() < retry_at {
                 next_unless_stopped(self.inbox, Some(retry_at)).await?;
             }
             let mode = self.mode_outside_queue().await?;
             let options = AcquireOptions { patience: Patience::Try, ..self.options_for(place) };
             let mut request = Request::new(&self.inbox.ctx, options, mode, AttemptId::random());
-            match request.run(self.inbox, CallerPosition::Outside { answered_at: None }, None).await? {
+            match request.run(self.inbox, &mut self.wait, None).await? {
                 Answer::Granted(win) => return Ok(Some(win)),
                 // Keep polling only while the remaining time falls. With a skewed clock, a renewed lease
                 // looks overdue too, but its remaining time rises.
@@ -468,7 +394,7 @@ impl<'a> Waiting<'a> {
     /// Returns the mode for a request that bypasses the queue. A sharer still reads the roster, because the
     /// term might never end if sharers joined ahead of an exclusive waiter.
     async fn mode_outside_queue(&mut self) -> Result<AcquireMode, Abandoned> {
-        match self.access {
+        match self.wait.access() {
             Access::Exclusive => return Ok(AcquireMode::Plain),
             Access::SharedAtOnce => return Ok(AcquireMode::Shared(ShareMode::JoinOrBegin)),
             Access::Shared => {}
@@ -476,7 +402,7 @@ impl<'a> Waiting<'a> {
         let done = self.inbox.callback(Msg::Roster).reply(|roster| roster);
         let name = self.choice.roster.clone();
         let _ = self.inbox.ctx.messenger.cast(MessengerMsg::Candidates { name, done });
-        let within = self.deadline.response_timeout;
+        let within = self.wait.progress_timeout();
         let reply = self.wait_for_reply(within, |msg| matches!(msg, Msg::Roster(_))).await?;
 
         let is_ahead = |entry: &Candidacy| entry.priority >= self.priority && is_exclusive_waiter(entry);
@@ -493,11 +419,6 @@ impl<'a> Waiting<'a> {
     fn options_for(&self, place: usize) -> AcquireOptions {
         AcquireOptions { name: self.choice.places[place].clone(), ..self.options.clone() }
     }
-}
-
-/// Returns whether the queue last saw the lease held by sharers.
-fn has_shared_term(ticket: &Ticket) -> bool {
-    matches!(ticket.obstacle(), Some(Obstacle::Held(held)) if held.by.is_shared())
 }
 
 fn is_blocked_by_sharers(defeat: &Defeat) -> bool {

@@ -117,13 +117,15 @@ pub(super) enum Action {
     WakeAt(Moment),
 }
 
-/// The times by which a caller distinguishes a slow store from a silent one.
-#[derive(Debug, Clone, Copy)]
+/// What decides whether a caller stays beyond its time limit. The times tell a slow store from a silent one.
+#[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Progress {
     /// When the store last answered.
     pub(crate) answered_at: Option<Moment>,
     /// When the unanswered acquire request began, if there is one.
     pub(crate) asked_at: Option<Moment>,
+    /// Whether the lease was last seen held by sharers.
+    pub(crate) has_shared_term: bool,
 }
 
 /// The outcome of trying to serve the next waiter.
@@ -634,7 +636,8 @@ impl Arbiter {
     pub(super) fn progress(&self) -> Progress {
         let offered_at = self.places[0].offered_at();
         let asked_at = offered_at.map(|at| self.contended_at.map_or(at, |contended_at| at.max(contended_at)));
-        Progress { answered_at: self.answered_at.max(self.contended_at), asked_at }
+        let has_shared_term = matches!(&self.obstacle, Some(Obstacle::Held(held)) if held.by.is_shared());
+        Progress { answered_at: self.answered_at.max(self.contended_at), asked_at, has_shared_term }
     }
 
     /// Returns the places that are not known to be taken, and are offered to no other waiter.

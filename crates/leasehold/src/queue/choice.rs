@@ -70,7 +70,7 @@ pub(crate) struct Demand {
     /// bypass the queue.
     pub(crate) wait: Duration,
     /// The minimum time allowed for the store to respond, however short `wait` is.
-    pub(crate) min_response_timeout: Duration,
+    pub(crate) progress_timeout: Duration,
 }
 
 impl Demand {
@@ -83,7 +83,7 @@ impl Demand {
     /// wait. Shared callers have a minimum, because a stream of them with short waits would otherwise starve
     /// an exclusive caller.
     pub(super) fn max_yield_time(&self) -> Duration {
-        let minimum = if self.access.is_shared() { self.min_response_timeout } else { Duration::ZERO };
+        let minimum = if self.access.is_shared() { self.progress_timeout } else { Duration::ZERO };
         minimum.max(self.wait / 3)
     }
 }

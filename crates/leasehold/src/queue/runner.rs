@@ -291,6 +291,11 @@ impl Runner {
         result
     }
 
+    /// Reads from the arbiter, which leads to no action.
+    pub(super) fn read<T>(&self, read: impl FnOnce(&Arbiter) -> T) -> T {
+        read(&lock(&self.queue).arbiter)
+    }
+
     fn perform(&self, queue: &mut Queue, action: Action) {
         match action {
             Action::Offer(key, place) => queue.offer(key, place, AcquireMode::Plain),

@@ -5,7 +5,7 @@
 //! *seat*, and later ones *attach* to that seat.
 
 use super::{
-    arbiter::{Blocker, Progress},
+    arbiter::{Arbiter, Blocker, Progress},
     choice::LeaseChoice,
     key::Key,
     runner::{Caller, Handover, Queue, QueueEvent, Queues, Runner},
@@ -176,12 +176,12 @@ impl Ticket {
 
     /// Returns the holder or the store failure that last kept this queue from the lease.
     pub(crate) fn obstacle(&self) -> Option<Obstacle> {
-        self.runner.step(|queue, _| queue.arbiter.obstacle.clone())
+        self.runner.read(|arbiter| arbiter.obstacle.clone())
     }
 
-    /// Returns the times by which the caller tells a slow store from a silent one.
+    /// Returns what decides whether the caller stays beyond its time limit.
     pub(crate) fn progress(&self) -> Progress {
-        self.runner.step(|queue, _| queue.arbiter.progress())
+        self.runner.read(Arbiter::progress)
     }
 
     /// Returns what keeps this caller out of a shared term, if it is a sharer.

@@ -44,7 +44,7 @@ pub(super) fn demand(access: Access, priority: i32) -> Demand {
         timing: Timing::new(ms(900)).unwrap(),
         crash_witness: false,
         wait: Duration::MAX,
-        min_response_timeout: ms(2_000),
+        progress_timeout: ms(2_000),
     }
 }
 
