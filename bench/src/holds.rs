@@ -1,6 +1,7 @@
 //! `hold`, `hold_scoped` and semaphores as a service calls them, beside another lock on the same server.
 //! The callers share one core, and the server has the other. Commits are not forced to the disk.
 
+pub(crate) mod cost;
 pub(crate) mod relay;
 pub(crate) mod round_trips;
 
@@ -29,6 +30,7 @@ const ROUNDS: usize = 7;
 enum Lock {
     Hold(Node),
     Scoped(Node),
+    Guard(Node),
     Rslock(rslock::LockManager),
     Advisory(PgPool),
 }
@@ -38,6 +40,7 @@ impl Lock {
         Ok(match kind {
             "hold" => Self::Hold(Node::connect(url).await?),
             "scoped" => Self::Scoped(Node::connect(url).await?),
+            "guard" => Self::Guard(Node::connect(url).await?),
             "rslock" => {
                 let mut locks = rslock::LockManager::new(vec![url]);
                 locks.set_retry(u32::MAX, Duration::from_millis(20));
@@ -57,6 +60,11 @@ impl Lock {
         match self {
             Self::Hold(node) => node.lease(name).hold(|_| work).await?.output,
             Self::Scoped(node) => node.lease(name).hold_scoped(|_| work).await?.output?,
+            Self::Guard(node) => {
+                let guard = node.lease(name).acquire().await?;
+                work.await?;
+                guard.release().await?;
+            }
             Self::Rslock(locks) => {
                 let lock = locks
                     .lock(name, Duration::from_secs(10))

@@ -13,6 +13,7 @@
 //! | `opened` | transactions of 64 shards on an opened PostgreSQL, 1 ms away, beside unfenced ones |
 //! | `takeover` | how long nobody leads, beside polling and the elections of etcd |
 //! | `holds` | short and contended holds, and semaphores, beside rslock and advisory locks; `round-trips` does so through a relay |
+//! | `holds/cost` | the client's processor time for a hold, beside rslock, and the memory of a held lease |
 //! | `contention` | up to a hundred nodes that want one name, beside `SET NX`, advisory locks and etcd's lock |
 //! | `overload` | the goodput of callers that keep arriving, beside `SET NX` and advisory locks |
 //! | `services` | calls to the elected actor, and its events; beside bare tonic and Redis |
@@ -143,6 +144,7 @@ fn main() -> anyhow::Result<()> {
         // The parts that need a process of their own.
         ["holder", rest @ ..] => takeover::holder(rest)?,
         ["callers", kind, url, count] => holds::callers(kind, url, count.parse()?)?,
+        ["hold-memory", kind] => holds::cost::child(kind)?,
         ["mover", rest @ ..] => takeover::mover(rest)?,
         ["scale", what, store, leases] => scale::child(what, store, leases)?,
         ["list", url] => status::list(url)?,
@@ -182,6 +184,7 @@ fn measure(parts: &[&str]) -> anyhow::Result<Table> {
             "stores" => stores::run(&mut table, None)?,
             "telemetry" => telemetry::run(&mut table)?,
             "holds" => holds::run(&mut table)?,
+            "hold-cost" => holds::cost::run(&mut table)?,
             "round-trips" => holds::round_trips::run(&mut table)?,
             "idle" => idle::run(&mut table)?,
             "takeover" => takeover::run(&mut table)?,
