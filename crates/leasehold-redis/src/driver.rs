@@ -283,7 +283,8 @@ impl RedisDriver {
         }
 
         // Otherwise it takes one argument for each entry, which is empty if the entry has no old key.
-        script_keys.extend(old_keys.iter().filter_map(|old_key| self.declared_old_key(old_key.as_ref())));
+        script_keys
+            .extend(old_keys.iter().filter_map(|old_key| self.declared_old_key(old_key.as_ref())).cloned());
         let mut request = GET.call(&script_keys);
         for old_key in old_keys {
             request.arg(old_key.unwrap_or_default());
@@ -387,7 +388,7 @@ impl RedisDriver {
         if let Some(index) = names.index(collection)
             && !self.client.is_sharded()
         {
-            match self.keys_from_index(collection, &index).await {
+            match self.keys_from_index(collection, index).await {
                 // Fall back to a scan: the server has turned out to have hash slots, or an ACL denies access
                 // to the index.
                 Err(error) if self.client.is_sharded() || *error.kind() == StoreErrorKind::Denied => {}

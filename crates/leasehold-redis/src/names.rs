@@ -40,13 +40,20 @@ pub(crate) struct Names {
     /// `:DATABASE`, or empty for database 0. Redis shares its channels among all databases, so the suffix
     /// keeps their stores apart.
     channel_suffix: String,
+    lease_index: IndexKeys,
+    schedule_index: IndexKeys,
 }
 
 impl Names {
     /// Creates the names. `prefix` must contain no brace, because the first brace of a key begins its hash
     /// tag.
     pub(crate) fn new(prefix: Arc<str>, database: i64) -> Self {
-        Self { prefix, channel_suffix: if database == 0 { String::new() } else { format!(":{database}") } }
+        Self {
+            channel_suffix: if database == 0 { String::new() } else { format!(":{database}") },
+            lease_index: IndexKeys::new(&prefix, "leases"),
+            schedule_index: IndexKeys::new(&prefix, "schedules"),
+            prefix,
+        }
     }
 
     /// Returns the key of a permanent entry, or of the hash that contains the entry.
@@ -65,16 +72,12 @@ impl Names {
     }
 
     /// Returns the keys of the index of a collection, if it has one.
-    pub(crate) fn index(&self, collection: Collection) -> Option<IndexKeys> {
-        let index_name = match collection {
-            Collection::Lease => "leases",
-            Collection::Schedule => "schedules",
-            _ => return None,
-        };
-        Some(IndexKeys {
-            set: [&*self.prefix, index_name].concat(),
-            hash: [&*self.prefix, index_name, ":more"].concat(),
-        })
+    pub(crate) fn index(&self, collection: Collection) -> Option<&IndexKeys> {
+        match collection {
+            Collection::Lease => Some(&self.lease_index),
+            Collection::Schedule => Some(&self.schedule_index),
+            _ => None,
+        }
     }
 
     /// Returns the key of the layout version.
@@ -177,10 +180,17 @@ impl Names {
 }
 
 /// The keys that together list the names in a collection.
+#[derive(Debug, Clone)]
 pub(crate) struct IndexKeys {
     pub(crate) set: String,
     /// The fallback for users whose ACL does not let them write sets.
     pub(crate) hash: String,
+}
+
+impl IndexKeys {
+    fn new(prefix: &str, name: &str) -> Self {
+        Self { set: format!("{prefix}{name}"), hash: format!("{prefix}{name}:more") }
+    }
 }
 
 /// The subject of a message on a channel.

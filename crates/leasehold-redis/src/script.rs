@@ -1,7 +1,7 @@
 //! The Lua scripts, and [`Request`]: a script call or a plain command that is ready to be sent.
 
-use redis::{Arg, Cmd, ToRedisArgs};
-use std::{sync::LazyLock, time::Duration};
+use redis::{Arg, Cmd, RedisWrite, ToRedisArgs};
+use std::{io::Write, sync::LazyLock, time::Duration};
 
 /// A Lua script whose text never changes. All values are passed as `KEYS` and `ARGV`.
 #[derive(Debug)]
@@ -89,7 +89,7 @@ impl Script {
     /// the same hash tag, and the call is routed by the first one.
     pub(crate) fn call(&'static self, keys: &[impl ToRedisArgs]) -> Request {
         // Preallocate enough arguments and bytes for a typical call on one lease.
-        let mut cmd = Cmd::with_capacity(12, 768);
+        let mut cmd = Cmd::with_capacity(SCRIPT_HEADER_WORDS + MAX_BATCHED_WORDS, 640);
         cmd.arg("EVALSHA").arg(&self.hash).arg(keys.len());
         for key in keys {
             cmd.arg(key);
@@ -140,6 +140,17 @@ impl From<&mut Cmd> for Request {
 impl Request {
     pub(crate) fn arg(&mut self, arg: impl ToRedisArgs) -> &mut Self {
         self.cmd.arg(arg);
+        self
+    }
+
+    /// Appends one argument that consists of `parts`.
+    pub(crate) fn joined_arg(&mut self, parts: &[&str]) -> &mut Self {
+        let mut writer = self.cmd.writer_for_next_arg();
+        for part in parts {
+            // A write to memory cannot fail.
+            let _ = writer.write_all(part.as_bytes());
+        }
+        drop(writer);
         self
     }
 

@@ -14,7 +14,7 @@ use crate::{
 };
 use std::{
     collections::HashMap,
-    sync::{Arc, Mutex},
+    sync::{Arc, LazyLock, Mutex},
 };
 
 /// The size at which the cache begins to evict. Leases that this process holds are never evicted.
@@ -39,7 +39,8 @@ impl Snapshot {
 
     /// Returns the state of a lease that has no entry.
     fn absent() -> Self {
-        Self::new(Arc::default(), None, Liveness::Expired)
+        static NO_LEASE: LazyLock<Arc<Lease>> = LazyLock::new(Arc::default);
+        Self::new(NO_LEASE.clone(), None, Liveness::Expired)
     }
 
     /// Marks the lease as held by this process, which protects it from eviction.

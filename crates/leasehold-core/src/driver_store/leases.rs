@@ -113,7 +113,8 @@ impl Shared {
                 Ok(Swapped::Unconfirmed(version, kind)) => {
                     self.cache.forget(name);
                     let fence = next.and_then(|next| next.lease.fence);
-                    return Err(self.revoke_grant(&key, &snapshot, version, fence, kind).await);
+                    // Box this rare future, so that it does not enlarge the future of every change.
+                    return Err(Box::pin(self.revoke_grant(&key, &snapshot, version, fence, kind)).await);
                 }
                 Ok(Swapped::Conflict(entry)) => {
                     snapshot = self.parse_lease(&key, entry.as_ref())?;

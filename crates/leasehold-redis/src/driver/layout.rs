@@ -134,8 +134,8 @@ impl RedisDriver {
     ///
     /// Returns `None` in a Cluster, which refuses a script that lists a missing key while its slot is being
     /// moved. The script can still access the key, because it is in the same slot.
-    pub(super) fn declared_old_key(&self, old: Option<&String>) -> Option<String> {
-        if self.client.is_cluster() { None } else { old.cloned() }
+    pub(super) fn declared_old_key<'a>(&self, old: Option<&'a String>) -> Option<&'a String> {
+        if self.client.is_cluster() { None } else { old }
     }
 
     async fn migrate(&self) -> Result<(), DriverError> {

@@ -39,6 +39,9 @@ const PUT_ATTACHMENT: &[u8] = b"=";
 const CHECK_OLD_KEY: &str = "?";
 const CHECK_AND_TOMBSTONE_OLD_KEY: &str = "!";
 
+/// The entry, its attachment, the two keys of its index, and its key of layout 1.
+const MAX_KEYS_OF_SWAP: usize = 5;
+
 /// A script's reply for an entry that it has changed. If it has changed all entries, it omits the replies.
 const APPLIED: i64 = 1;
 
@@ -125,12 +128,13 @@ impl RedisDriver {
             swap.key.collection == Collection::Lease && (swap.confirmed || creates_or_deletes);
         let old_key = if checks_old_key { names.layout_1_key(&swap.key) } else { None };
 
-        let mut keys = vec![key];
-        if is_indexed || swap.attachment != Attachment::Keep {
-            keys.push(names.attachment(&swap.key));
-        }
+        let has_attachment_key = is_indexed || swap.attachment != Attachment::Keep;
+        let attachment_key = has_attachment_key.then(|| names.attachment(&swap.key));
+        let mut keys = Vec::with_capacity(MAX_KEYS_OF_SWAP);
+        keys.push(&key);
+        keys.extend(&attachment_key);
         if let Some(index) = index {
-            keys.extend([index.set, index.hash]);
+            keys.extend([&index.set, &index.hash]);
         }
         keys.extend(self.declared_old_key(old_key.as_ref()));
 
@@ -141,17 +145,20 @@ impl RedisDriver {
             Condition::Always => request.arg(ANY_VERSION),
             Condition::Absent => request.arg(MUST_BE_ABSENT),
             Condition::Unchanged { version, live } => {
-                request.arg([&**version, if *live { "1" } else { "0" }].concat())
+                request.joined_arg(&[version, if *live { "1" } else { "0" }])
             }
         };
         request.arg(version).arg(swap.ttl.map_or(0, ceil_millis));
         match &swap.write {
-            Write::Put(value) => request.arg([session, "\n", value].concat()),
+            Write::Put(value) => request.joined_arg(&[session, "\n", value]),
             // An extension never gets here, because it has a script of its own.
             Write::Delete | Write::Extend => request.arg(DELETE_ENTRY),
         };
         let old_key_prefix = if self.is_migrated { CHECK_AND_TOMBSTONE_OLD_KEY } else { CHECK_OLD_KEY };
-        request.arg(old_key.map_or_else(String::new, |old_key| [old_key_prefix, &old_key].concat()));
+        match &old_key {
+            Some(old_key) => request.joined_arg(&[old_key_prefix, old_key]),
+            None => request.arg(""),
+        };
 
         // The script publishes nothing if the channel is empty, and uses the entry's key if it is omitted.
         let channel = if defers_publish || !swap.key.collection.is_watched() {
