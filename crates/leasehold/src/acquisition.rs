@@ -82,7 +82,7 @@ impl Win {
 
         let grant =
             GrantWriter::with_listener(claim, trusted_until, ctx.clock.clone(), ctx.refusal_listener());
-        let mut state = ClaimState::new(grant, ctx.now(), ctx.resource_telemetry.clone());
+        let mut state = ClaimState::new(grant, now, ctx.resource_telemetry.clone());
         state.store = Some(Arc::downgrade(ctx.store.shared()));
         state.predecessor = predecessor;
         state.inherited = inherited;

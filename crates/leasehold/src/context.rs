@@ -27,13 +27,17 @@ use leasehold_core::{
     fenced::MAX_JUMP,
     refusals::{Listener, ListenerId},
 };
-use ractor::{ActorCell, ActorId, ActorRef};
+use ractor::{ActorCell, ActorId, ActorRef, ActorStatus};
 use std::{
     ops::Deref,
     sync::{Arc, OnceLock},
     time::Duration,
 };
-use tokio::{runtime::Handle, sync::watch, time::Instant};
+use tokio::{
+    runtime::Handle,
+    sync::{Notify, watch},
+    time::Instant,
+};
 
 /// A handle to the node's [`Shared`] state. The actors of each term need their own, so a clone is kept as
 /// cheap as that of one `Arc`.
@@ -81,6 +85,9 @@ pub(crate) struct Shared {
     pub(crate) root: ActorCell,
     /// The deadlines of the shutdown, once it has begun. Every hold watches them.
     pub(crate) stop_holds: watch::Sender<Option<StopPlan>>,
+    /// Wakes the holds when `stop_holds` has changed, and when the root has ended. A hold waits for this alone,
+    /// which is much cheaper than waiting for both.
+    pub(crate) wake_holds: Arc<Notify>,
     /// The task of each hold keeps a receiver, so that a shutdown can wait for all of them.
     pub(crate) running_holds: watch::Sender<()>,
     /// Whether the application is still serving in-flight requests during a shutdown. Their handlers may need
@@ -108,6 +115,11 @@ impl Context {
 
     pub(crate) fn now(&self) -> Moment {
         self.clock.now()
+    }
+
+    /// Returns whether the node's root actor has not begun to stop.
+    pub(crate) fn is_alive(&self) -> bool {
+        self.root.get_status() < ActorStatus::Stopping
     }
 
     /// Returns the *stride*: the time that a replica usually needs to notice a release and acquire the lease.

@@ -430,7 +430,8 @@ impl Lease {
             if !self.others.is_empty() {
                 return MultiHold::new(self, Verbosity::Normal)?.spawn(work).await;
             }
-            let result = self.hold_one(work, |_| ()).await;
+            let hold = self.hold_one(work, |_| ())?;
+            let result = hold.await;
             // Keep the node alive until here, because dropping its last handle ends its leases.
             drop(node);
             result
@@ -520,7 +521,7 @@ impl Lease {
     /// [`HoldError`]: a setting was refused; the lease was not acquired, or was lost at once; or the node was
     /// stopped.
     pub async fn acquire(self) -> Result<LeaseGuard, HoldError> {
-        LeaseGuard::acquire(Self { is_in_span: false, ..self }).await
+        LeaseGuard::acquire(Self { is_in_span: false, ..self }).await.map_err(|error| error.with_begun(false))
     }
 
     /// Like [`hold`](Self::hold), but passes a [`StopHandle`] to `on_start`, and does not keep the node
@@ -535,30 +536,33 @@ impl Lease {
         F: FnOnce(Term) -> Fut + Send + 'static,
         Fut: Future<Output = R> + Send + 'static,
     {
-        erased::downcast(Box::pin(self.hold_one(ErasedWork::new(work), on_start))).await
+        erased::downcast(Box::pin(self.hold_one(ErasedWork::new(work), on_start)?)).await
     }
 
-    /// Holds a single lease, and runs the work in a worker actor.
-    async fn hold_one(
+    /// Begins the hold of a single lease, whose work runs in a worker actor. Returns the wait for its result,
+    /// which does not keep the large `self`.
+    fn hold_one(
         self,
         work: ErasedWork,
         on_start: impl FnOnce(&StopHandle),
-    ) -> Result<Finished<ErasedOutput>, HoldError> {
+    ) -> Result<impl Future<Output = Result<Finished<ErasedOutput>, HoldError>>, HoldError> {
         let result_slot = ResultSlot::new();
         let nesting = self.check_nesting()?;
         let enclosing = nesting.clone();
         let run_once = once(move |term| enclosing.enclose(term, |term| work.run(term)), &result_slot);
         let site = WorkSite::Worker(Arc::new(TaskFactory::new(run_once)));
         let start = self.begin(site, &nesting, None, Verbosity::Normal)?;
-        let mut hold = start.await?;
-        on_start(&hold.stop);
-        let hold_result = hold.join().await;
-        // If the node was killed, the worker may still be about to start. Taking its right to start prevents
-        // that, so `has_begun` cannot become outdated.
-        let has_begun = !result_slot.take_start();
-        hold_result
-            .and_then(|report| report.into_result(result_slot.take()))
-            .map_err(|error| error.with_begun(has_begun))
+        Ok(async move {
+            let mut hold = start.await?;
+            on_start(&hold.stop);
+            let hold_result = hold.join().await;
+            // If the node was killed, the worker may still be about to start. Taking its right to start prevents
+            // that, so `has_begun` cannot become outdated.
+            let has_begun = !result_slot.take_start();
+            hold_result
+                .and_then(|report| report.into_result(result_slot.take()))
+                .map_err(|error| error.with_begun(has_begun))
+        })
     }
 
     /// Returns the terms that the calling work already holds. If this hold would wait for one of them,

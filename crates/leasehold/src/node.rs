@@ -63,7 +63,7 @@ struct Inner {
     /// The elections, groups and schedules that a shutdown must stop.
     children: Children,
     /// The callers of this node that wait for each lease.
-    queues: Queues,
+    queues: Arc<Queues>,
 }
 
 /// A reference that does not keep the node alive.
@@ -148,7 +148,7 @@ impl Node {
         WeakNode(Arc::downgrade(&self.inner))
     }
 
-    pub(crate) fn queues(&self) -> &Queues {
+    pub(crate) fn queues(&self) -> &Arc<Queues> {
         &self.inner.queues
     }
 

@@ -24,6 +24,7 @@
 //! | `turns` | which exclusive callers use one roster entry |
 //! | `congestion` | detects when the roster overloads the store |
 //! | `id` | the format of the ids of roster entries |
+//! | `small_map` | a map whose only entry costs no allocation |
 
 mod arbiter;
 mod choice;
@@ -37,6 +38,7 @@ mod reads;
 mod roster;
 mod runner;
 mod seats;
+mod small_map;
 mod ticket;
 mod turns;
 mod window;

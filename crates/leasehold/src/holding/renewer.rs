@@ -207,11 +207,12 @@ impl RenewerState {
         args.term.work.children.set_walk_budget(args.ctx.walk_budget.clone());
         let renewer = me.clone();
         let ctx = args.ctx.clone();
-        let claim = args.term.claim.grant.claim().clone();
+        let name = args.term.name().clone();
+        let presented = args.term.fence();
         args.term.claim.on_outranked(move |stale| {
             // Record the higher token here and not in the renewer, because it matters even after the renewer
             // has ended.
-            ctx.on_outranked(&claim.name, Stale { presented: claim.fence, ..stale });
+            ctx.on_outranked(&name, Stale { presented, ..stale });
             renewer.call(RenewerMsg::Outranked(stale));
         });
         Self {

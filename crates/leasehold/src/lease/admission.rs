@@ -50,7 +50,7 @@ pub(super) fn start(hold: PendingHold, needs_admission: bool) -> Result<StartFut
         let inbox = hold.open_inbox().ok_or_else(stopped)?;
         return Ok(Either::Left(ready(Ok(hold.spawn(inbox)))));
     }
-    let shutdown = ShutdownWatch::open(ctx, hold.owner.clone()).ok_or_else(stopped)?;
+    let shutdown = ShutdownWatch::open(ctx, hold.owner.clone(), hold.obeys_shutdown).ok_or_else(stopped)?;
     Ok(Either::Right(Box::pin(BackloggedHold::enqueue(hold, shutdown).wait())))
 }
 

@@ -78,7 +78,7 @@ impl LeaseGuard {
     /// awaits it.
     #[inline(never)]
     pub(super) fn acquire(lease: Lease) -> BoxFuture<'static, Result<Self, HoldError>> {
-        Box::pin(async { Self::wait_for_grant(lease).await.map_err(|error| error.with_begun(false)) })
+        Box::pin(Self::wait_for_grant(lease))
     }
 
     async fn wait_for_grant(lease: Lease) -> Result<Self, HoldError> {

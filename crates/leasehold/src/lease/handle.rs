@@ -8,7 +8,7 @@ use super::{
     holding::WorkSite,
     inbox::StopHandle,
     request::Abandoned,
-    task::{HoldReport, HoldTask},
+    task::{HoldArgs, HoldReport, HoldTask},
 };
 use crate::{
     error::HoldError,
@@ -20,7 +20,7 @@ use crate::{
     },
     worker::SharedError,
 };
-use leasehold_core::{LeaseName, Lost, Release, Standing};
+use leasehold_core::{LeaseName, Lost, Release};
 use std::time::Duration;
 use tokio::task::JoinHandle;
 use tracing::{Instrument, Span};
@@ -44,11 +44,17 @@ pub(super) struct EndedHold {
 
 impl HoldHandle {
     /// Spawns `task` in `span`, on the node's internal runtime.
-    pub(super) fn spawn(task: HoldTask, site: WorkSite, standings: Standings, span: Span) -> Self {
+    pub(super) fn spawn(
+        task: HoldTask,
+        args: Box<HoldArgs>,
+        site: WorkSite,
+        standings: Standings,
+        span: Span,
+    ) -> Self {
         let ctx = task.inbox.ctx.clone();
-        let name = task.choice.name.clone();
+        let name = args.choice.name.clone();
         let stop = task.inbox.stop_handle();
-        let join_handle = ctx.internal_runtime.spawn(Box::new(task).run(site).instrument(span));
+        let join_handle = ctx.internal_runtime.spawn(task.run(args, site).instrument(span));
         Self { name, task: join_handle, standings, stop }
     }
 
@@ -58,15 +64,8 @@ impl HoldHandle {
         let outcome = (&mut self.task).await.unwrap_or(Err(Abandoned::Stopped));
         let report = outcome.map_err(|abandoned| abandoned.into_error(self.name.clone()))?;
 
-        // Collect the changes of the term's standing, up to its end.
-        let mut standings = Vec::new();
-        while let Some(change) = self.standings.next().await {
-            let is_last = matches!(change.standing, Standing::Lost { .. });
-            standings.push(change);
-            if is_last {
-                break;
-            }
-        }
+        // The holder has sent its last standing before its report.
+        let standings = self.standings.take_unread();
 
         let TermReport { fence, cause, .. } = &*report.term;
         let lost = (!cause.is_voluntary()).then(|| Lost {

@@ -73,7 +73,7 @@ impl Holding {
         // The record of a shared lease does not list its holders, so they do not watch it. Their next renewal
         // detects a forced release.
         let watch_at = (!args.term.is_shared()).then(|| inbox.ctx.now().after(WATCH_AFTER));
-        let mut holder = HeldTerm::new(inbox.callback(Msg::ToHolder), Alarm::default(), args);
+        let mut holder = HeldTerm::new(inbox.callback(), Alarm::default(), args);
         holder.ticket = ticket;
         Self { renewer: Renewer::None, holder, watch_at, is_release_answered: false }
     }
@@ -108,7 +108,7 @@ impl Holding {
                     msg => self.on_message(msg),
                 },
                 () = self.renewer.join_actor() => {
-                    if !inbox.is_node_alive() {
+                    if !inbox.ctx.is_alive() {
                         return None;
                     }
                     self.end_renewer();

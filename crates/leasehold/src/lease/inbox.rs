@@ -13,11 +13,10 @@ use crate::{
     queue::{Handover, QueueEvent},
     support::{
         mailbox::{Mailbox, Sender},
-        reply::Callback,
+        reply::{Callback, Reply},
     },
 };
 use leasehold_core::{Candidacy, Moment, store::Sharers};
-use ractor::ActorStatus;
 use std::{borrow::Cow, future::pending, time::Duration};
 use tokio::sync::watch;
 
@@ -51,6 +50,36 @@ pub(super) enum Msg {
     RenewerCommand(RenewerCommand),
 }
 
+impl From<QueueEvent> for Msg {
+    fn from(event: QueueEvent) -> Self {
+        Self::Queue(event)
+    }
+}
+
+impl From<HolderMsg> for Msg {
+    fn from(msg: HolderMsg) -> Self {
+        Self::ToHolder(msg)
+    }
+}
+
+impl From<TermEvent> for Msg {
+    fn from(event: TermEvent) -> Self {
+        Self::FromHolder(event)
+    }
+}
+
+impl From<RenewerMsg> for Msg {
+    fn from(msg: RenewerMsg) -> Self {
+        Self::ToRenewer(msg)
+    }
+}
+
+impl From<RenewerCommand> for Msg {
+    fn from(command: RenewerCommand) -> Self {
+        Self::RenewerCommand(command)
+    }
+}
+
 /// Ends a hold early.
 #[derive(Debug, Clone)]
 pub(crate) struct StopHandle(Sender<Msg>);
@@ -68,8 +97,6 @@ pub(super) struct Inbox {
     pub(super) ctx: Context,
     mailbox: Mailbox<Msg>,
     pub(super) shutdown: ShutdownWatch,
-    /// Whether a shutdown of the node is delivered as [`Msg::Stop`].
-    obeys_shutdown: bool,
     /// A shutdown waits until this is dropped.
     _shutdown_blocker: watch::Receiver<()>,
 }
@@ -83,20 +110,23 @@ impl Inbox {
             _shutdown_blocker: ctx.running_holds.subscribe(),
             ctx: ctx.clone(),
             mailbox: Mailbox::new(),
-            shutdown: ShutdownWatch::open(ctx, owner)?,
-            obeys_shutdown,
+            shutdown: ShutdownWatch::open(ctx, owner, obeys_shutdown)?,
         };
-        inbox.is_node_alive().then_some(inbox)
+        ctx.is_alive().then_some(inbox)
     }
 
     pub(super) fn stop_handle(&self) -> StopHandle {
         StopHandle(self.mailbox.sender())
     }
 
-    /// Returns a callback that wraps its argument with `wrap`, and sends it to this inbox.
-    pub(super) fn callback<T: 'static>(&self, wrap: fn(T) -> Msg) -> Callback<T> {
-        let sender = self.mailbox.sender();
-        Callback::new(move |value| sender.send(wrap(value)))
+    /// Returns a callback that sends its argument to this inbox.
+    pub(super) fn callback<T: Into<Msg>>(&self) -> Callback<T> {
+        self.mailbox.callback()
+    }
+
+    /// Returns a reply that converts its response with `wrap`, and sends it to this inbox.
+    pub(super) fn reply<T: 'static>(&self, wrap: fn(T) -> Msg) -> Reply<T> {
+        self.callback::<Msg>().reply(wrap)
     }
 
     /// Returns an acquire request that another caller has passed to this hold, and that is still unread. A
@@ -113,23 +143,18 @@ impl Inbox {
     /// Waits for the next message, or until `wake_at`. Returns `None` if the node has ended, in which case
     /// the task must exit. Cancel safe.
     pub(super) async fn next(&mut self, wake_at: Option<Moment>) -> Option<Msg> {
-        let msg = match self.mailbox.try_recv() {
-            Some(msg) => msg,
-            None => tokio::select! {
-                biased;
-                within = self.shutdown.next(&self.ctx), if self.obeys_shutdown => {
-                    Msg::Stop { within, by: "its node".into(), reason: "the node is shutting down" }
-                }
-                msg = self.mailbox.recv() => msg,
-                _ = self.ctx.root.wait(None) => return None,
-                () = sleep_until(&self.ctx, wake_at) => Msg::Wake,
-            },
+        if let Some(msg) = self.mailbox.try_recv() {
+            return self.ctx.is_alive().then_some(msg);
+        }
+        let msg = tokio::select! {
+            biased;
+            within = self.shutdown.next(&self.ctx) => {
+                Msg::Stop { within: within?, by: "its node".into(), reason: "the node is shutting down" }
+            }
+            msg = self.mailbox.recv() => msg,
+            () = sleep_until(&self.ctx, wake_at) => Msg::Wake,
         };
-        self.is_node_alive().then_some(msg)
-    }
-
-    pub(super) fn is_node_alive(&self) -> bool {
-        self.ctx.root.get_status() < ActorStatus::Stopping
+        self.ctx.is_alive().then_some(msg)
     }
 }
 

@@ -5,9 +5,9 @@
 use super::{
     handle::HoldHandle,
     holding::WorkSite,
-    inbox::{Inbox, Msg},
+    inbox::Inbox,
     shutdown::Owner,
-    task::HoldTask,
+    task::{HoldArgs, HoldTask},
     telemetry::HoldTelemetry,
     wait::Wait,
 };
@@ -58,24 +58,21 @@ impl PendingHold {
         // Take the queue position before spawning, because tasks do not start in the order in which they are
         // spawned.
         let ticket = self.wait.joins_queue().then(|| {
-            let caller = Caller { demand: self.demand, on_event: inbox.callback(Msg::Queue) };
+            let caller = Caller { demand: self.demand, on_event: inbox.callback() };
             Ticket::take(&inbox.ctx, self.node.queues(), &self.choice, caller)
         });
         let (feed, standings) = Standings::open();
-        let task = HoldTask {
-            ticket,
+        let args = Box::new(HoldArgs {
             wait: self.wait,
             telemetry: self.telemetry,
             outer_lease: self.outer_lease,
             choice: self.choice,
-            access: self.demand.access,
             priority: self.demand.priority,
-            shared_work: self.shared_work,
             options: self.options,
             settings: self.settings,
             standings: feed,
-            inbox,
-        };
-        HoldHandle::spawn(task, self.site, standings, self.span)
+        });
+        let task = HoldTask { ticket, shared_work: self.shared_work, inbox };
+        HoldHandle::spawn(task, args, self.site, standings, self.span)
     }
 }

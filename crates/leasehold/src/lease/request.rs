@@ -176,7 +176,7 @@ impl Request {
             } else {
                 self.take_answer_or_time_out()?
             };
-            if !inbox.is_node_alive() {
+            if !inbox.ctx.is_alive() {
                 return Err(Abandoned::Stopped);
             }
 

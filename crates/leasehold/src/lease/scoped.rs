@@ -4,7 +4,7 @@
 //! [`ScopedRenewer`]. It sends the caller a [`ScopedTerm`], under which the caller runs the work. The
 //! numbered invariants are in `docs/invariants.md`.
 
-use super::inbox::{Inbox, Msg};
+use super::inbox::Inbox;
 use crate::{
     context::Context,
     holding::{
@@ -34,13 +34,12 @@ impl ScopedRenewer {
         holder: &mut HeldTerm,
         term_tx: oneshot::Sender<ScopedTerm>,
     ) -> Option<Self> {
-        let (guard, args) = holder.inline_renewer_parts(inbox.callback(Msg::RenewerCommand));
-        let mut state = RenewerState::new(inbox.callback(Msg::ToRenewer), Alarm::default(), args);
+        let (guard, args) = holder.inline_renewer_parts(inbox.callback());
+        let mut state = RenewerState::new(inbox.callback(), Alarm::default(), args);
         let mut term = None;
         let start_result = state.begin(|args| {
             term = Some(ScopedTerm::new(args, holder.worker_cell()));
-            let work = args.term.work.clone();
-            Some(Callback::new(move |notice| work.quiesce.on_notice(notice)))
+            Some(Callback::to(args.term.work.clone()))
         });
         // Wake the caller last. Tokio keeps the most recently woken task on the current thread, so a task
         // that was woken after the caller could be stuck if the work blocks that thread.

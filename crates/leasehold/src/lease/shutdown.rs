@@ -9,7 +9,7 @@ use crate::{
     term::{ElectedWorker, WorkState},
 };
 use leasehold_core::Grant;
-use std::{future::pending, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 use tokio::{
     sync::watch,
     time::{Instant, sleep, sleep_until},
@@ -66,6 +66,8 @@ impl Owner {
 pub(super) struct ShutdownWatch {
     /// The deadlines of the shutdown, or `None` until one begins.
     plan_rx: watch::Receiver<Option<StopPlan>>,
+    /// Whether a shutdown stops the hold. Otherwise it only waits for it.
+    obeys_shutdown: bool,
     /// Whether a shutdown has begun that has not reached the hold yet.
     is_pending: bool,
     pub(super) owner: Owner,
@@ -76,11 +78,12 @@ pub(super) struct ShutdownWatch {
 impl ShutdownWatch {
     /// Subscribes to the shutdown. If one has begun and refuses the hold, calls [`Self::on_abandoned`] and
     /// returns `None`.
-    pub(super) fn open(ctx: &Context, owner: Owner) -> Option<Self> {
+    pub(super) fn open(ctx: &Context, owner: Owner, obeys_shutdown: bool) -> Option<Self> {
         let mut plan_rx = ctx.stop_holds.subscribe();
         let plan = *plan_rx.borrow_and_update();
         let is_allowed = plan.is_none_or(|plan| owner.may_hold(ctx) && Instant::now() < plan.hold_until);
-        let this = Self { plan_rx, is_pending: plan.is_some(), owner, work: None };
+        let is_pending = obeys_shutdown && plan.is_some();
+        let this = Self { plan_rx, obeys_shutdown, is_pending, owner, work: None };
         if !is_allowed {
             this.on_abandoned();
             return None;
@@ -98,40 +101,51 @@ impl ShutdownWatch {
         }
     }
 
-    /// Resolves when a shutdown reaches the hold, with the time that its work has to finish. Cancel safe.
+    /// Resolves when a shutdown reaches the hold, with the time that its work has to finish. Returns `None`
+    /// once the node has ended. Cancel safe.
     ///
     /// If the work is already running when the shutdown begins, this clears [`Owner::may_be_request`].
-    pub(super) async fn next(&mut self, ctx: &Context) -> Duration {
-        if !self.is_pending {
-            if self.plan_rx.changed().await.is_err() {
-                // The sender is gone, so no shutdown can be announced any more.
-                return pending().await;
+    pub(super) async fn next(&mut self, ctx: &Context) -> Option<Duration> {
+        while !self.is_pending {
+            // Created before the checks, so that no change after them is missed.
+            let change = ctx.wake_holds.notified();
+            if !ctx.is_alive() {
+                return None;
             }
-            // Running work is asked to stop without waiting for the drain, because the draining server may be
-            // waiting for that work. It is only asked earlier: the deadline for finishing does not change.
-            if self.work.as_ref().is_some_and(|work| work.has_begun()) {
-                self.owner.may_be_request = false;
+            if self.obeys_shutdown && self.plan_rx.has_changed().unwrap_or(false) {
+                self.on_new_plan();
+            } else {
+                change.await;
             }
         }
-        self.is_pending = true;
         // Boxed, to keep the future of an idle hold small.
-        let plan = Box::pin(self.wait_for_owner(ctx)).await;
+        let plan = Box::pin(self.wait_for_owner(ctx)).await?;
         self.is_pending = false;
         let worker_deadline = self.owner.worker.as_ref().and_then(ElectedWorker::deadline);
         let work_until = worker_deadline.map_or(plan.work_until, |deadline| deadline.min(plan.work_until));
-        work_until - Instant::now()
+        Some(work_until - Instant::now())
+    }
+
+    fn on_new_plan(&mut self) {
+        self.is_pending = true;
+        // Running work is asked to stop without waiting for the drain, because the draining server may be
+        // waiting for that work. It is only asked earlier: the deadline for finishing does not change.
+        if self.work.as_ref().is_some_and(|work| work.has_begun()) {
+            self.owner.may_be_request = false;
+        }
     }
 
     /// Waits until the owner may no longer hold leases, or the deadline for holds has passed. Returns the
-    /// latest plan, because the plan can change meanwhile.
-    async fn wait_for_owner(&mut self, ctx: &Context) -> StopPlan {
+    /// latest plan, because the plan can change meanwhile, or `None` if the node ends first.
+    async fn wait_for_owner(&mut self, ctx: &Context) -> Option<StopPlan> {
         loop {
             let plan = self.plan_rx.borrow_and_update().expect("a shutdown has begun");
             tokio::select! {
                 biased;
+                _ = ctx.root.wait(None) => return None,
                 Ok(()) = self.plan_rx.changed() => {}
-                () = self.owner.wait_until_refused(ctx) => return plan,
-                () = sleep_until(plan.hold_until) => return plan,
+                () = self.owner.wait_until_refused(ctx) => return Some(plan),
+                () = sleep_until(plan.hold_until) => return Some(plan),
             }
         }
     }

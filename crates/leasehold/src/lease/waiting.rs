@@ -77,7 +77,7 @@ impl<'a> Waiting<'a> {
 
     /// Waits in the queue, or asks once for each place if there is no ticket. The ticket is kept only if the
     /// lease is granted while the caller is still in the queue.
-    pub(super) async fn acquire(mut self, ticket: &mut Option<Ticket>) -> Result<WonPlace, Abandoned> {
+    pub(super) async fn acquire(&mut self, ticket: &mut Option<Ticket>) -> Result<WonPlace, Abandoned> {
         let Some(mut queue_ticket) = ticket.take() else {
             let result = self.try_places((0..self.choice.places.len()).collect(), None).await;
             if let Err(Abandoned::Defeat(Defeat::Busy(held))) = &result {
@@ -153,7 +153,7 @@ impl<'a> Waiting<'a> {
             self.examine_sharers(held, Reply::new(drop));
             return Ok(ticket.blocker().map(|blocker| blocker.to_string()));
         }
-        self.examine_sharers(held, self.inbox.callback(Msg::Sharers).reply(|sharers| sharers.map(Box::new)));
+        self.examine_sharers(held, self.inbox.reply(|sharers| Msg::Sharers(sharers.map(Box::new))));
         let reply =
             self.wait_for_reply(EXAMINE_SHARERS_TIMEOUT, |msg| matches!(msg, Msg::Sharers(_))).await?;
         let Some(Msg::Sharers(Some(sharers))) = reply else { return Ok(None) };
@@ -196,12 +196,8 @@ impl<'a> Waiting<'a> {
     /// Handles the queue's events until the wait is over.
     async fn wait_in_queue(&mut self, ticket: &mut Ticket) -> Result<QueueOutcome, Abandoned> {
         loop {
-            let end = self.wait.deadline(self.inbox.ctx.now(), ticket.progress());
-            let msg = next_unless_stopped(self.inbox, earliest([end, self.long_wait.log_at])).await;
-            if let Some(span) = &mut self.span {
-                span.on_obstacle(ticket.obstacle().as_ref());
-            }
-            if let Msg::Queue(event) = msg? {
+            let event = self.next_queue_event(ticket).await?;
+            if let Some(event) = event {
                 let outcome = self.on_queue_event(event, ticket).await?;
                 if let Some(outcome) = outcome {
                     return Ok(outcome);
@@ -214,6 +210,16 @@ impl<'a> Waiting<'a> {
             }
             self.long_wait.log_if_due(&self.inbox.ctx, &self.choice.name, ticket);
         }
+    }
+
+    /// Waits for an event of the queue. Returns `None` if the caller is woken for anything else.
+    async fn next_queue_event(&mut self, ticket: &Ticket) -> Result<Option<QueueEvent>, Abandoned> {
+        let end = self.wait.deadline(self.inbox.ctx.now(), ticket.progress());
+        let msg = next_unless_stopped(self.inbox, earliest([end, self.long_wait.log_at])).await;
+        if let Some(span) = &mut self.span {
+            span.on_obstacle(ticket.obstacle().as_ref());
+        }
+        Ok(if let Msg::Queue(event) = msg? { Some(event) } else { None })
     }
 
     /// Handles an event of the queue, and runs the request that it allows. Returns `None` if the caller keeps
@@ -346,7 +352,7 @@ impl<'a> Waiting<'a> {
     /// Reads all places, and moves those that are held from `untried_places` to the refusals. The read only
     /// saves requests, so if it times out, the places are left to be tried one by one.
     async fn skip_held_places(&mut self, untried_places: &mut VecDeque<usize>) -> Result<(), Abandoned> {
-        let done = self.inbox.callback(Msg::Places).reply(|records| records);
+        let done = self.inbox.reply(Msg::Places);
         let places = self.choice.places.clone();
         let _ = self.inbox.ctx.messenger.cast(MessengerMsg::ReadPlaces { places, done });
         let within = self.wait.progress_timeout();
@@ -399,7 +405,7 @@ impl<'a> Waiting<'a> {
             Access::SharedAtOnce => return Ok(AcquireMode::Shared(ShareMode::JoinOrBegin)),
             Access::Shared => {}
         }
-        let done = self.inbox.callback(Msg::Roster).reply(|roster| roster);
+        let done = self.inbox.reply(Msg::Roster);
         let name = self.choice.roster.clone();
         let _ = self.inbox.ctx.messenger.cast(MessengerMsg::Candidates { name, done });
         let within = self.wait.progress_timeout();

@@ -18,19 +18,22 @@ use crate::{
         resources::ResourceTelemetry,
         spans::{Propagator, Traces},
     },
-    queue::Queues,
     stopped::WorstOutcome,
     term::WalkBudget,
 };
 use leasehold_core::{
     BootClock, BoxFuture, Clock, NameError, ReplicaId, SharedStore, SystemWallClock, WallClock,
+    sync::spawn_on,
 };
 use ractor::{Actor, ActorCell, ActorProcessingErr};
 use std::{
     fmt,
     sync::{Arc, OnceLock},
 };
-use tokio::{runtime::Handle, sync::watch};
+use tokio::{
+    runtime::Handle,
+    sync::{Notify, watch},
+};
 
 /// Configures and starts a [`Node`]. Created by [`Node::builder`].
 ///
@@ -223,6 +226,7 @@ impl NodeBuilder {
         let start_task = internal_runtime.spawn(spawn_root(self.supervisor, guardian, args));
         let Ok(Ok((root_guard, actors))) = start_task.await else { return Err(StartError::NoRuntime) };
         let root = root_guard.into_actor();
+        let wake_holds = notify_on_end(root.get_cell(), &internal_runtime);
 
         let ctx = Context::new(Shared {
             store,
@@ -248,16 +252,28 @@ impl NodeBuilder {
             root: root.get_cell(),
             is_draining: watch::Sender::default(),
             stop_holds: watch::Sender::default(),
+            wake_holds,
             running_holds: watch::Sender::default(),
             store_client: actors.store_client,
             watcher: actors.watcher,
             messenger: actors.messenger,
         });
 
-        let node = Node { inner: Arc::new(Inner { ctx, root, children, queues: Queues::default() }) };
+        let node = Node { inner: Arc::new(Inner { ctx, root, children, queues: Arc::default() }) };
         let _ = guardian_node.set(node.downgrade());
         Ok(node)
     }
+}
+
+/// Returns a [`Notify`] whose waiters are woken when `root` has ended.
+fn notify_on_end(root: ActorCell, runtime: &Handle) -> Arc<Notify> {
+    let notify = Arc::new(Notify::new());
+    let on_end = notify.clone();
+    spawn_on(runtime, async move {
+        let _ = root.wait(None).await;
+        on_end.notify_waiters();
+    });
+    notify
 }
 
 /// Spawns the root actor, and waits until it has started the actors that talk to the store.

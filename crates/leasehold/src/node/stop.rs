@@ -79,6 +79,7 @@ async fn stop_gracefully(parts: &ShutdownParts, plan: StopPlan) {
     parts.ctx.stop_holds.send_modify(|current_plan| {
         *current_plan = Some(current_plan.map_or(plan, |current_plan| current_plan.min(plan)));
     });
+    parts.ctx.wake_holds.notify_waiters();
     loop {
         // Repeated until no actor is left and none is being started.
         let children = parts.children.wait_for_running().await;

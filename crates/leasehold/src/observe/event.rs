@@ -449,32 +449,32 @@ impl Events {
 
     /// Emits an event of the term that `claim` identifies. If `is_quiet`, it is logged at level debug.
     pub(crate) fn emit_for_claim(&self, claim: &Claim, what: Happening, is_quiet: bool) {
-        let is_shared = claim.attempt.is_shared();
-        self.publish_maybe_quietly(
-            &Event { is_shared, ..self.event(&claim.name, Some(claim.fence), what) },
-            is_quiet,
-        );
+        self.emit_maybe_quietly(&claim.name, Some(claim.fence), claim.attempt.is_shared(), what, is_quiet);
     }
 
     /// Emits `Campaigning`, which precedes an acquisition. If `is_quiet`, it is logged at level debug.
     pub(crate) fn emit_campaigning(&self, lease: &LeaseName, is_shared: bool, is_quiet: bool) {
-        self.publish_maybe_quietly(
-            &Event { is_shared, ..self.event(lease, None, Happening::Campaigning) },
-            is_quiet,
-        );
+        self.emit_maybe_quietly(lease, None, is_shared, Happening::Campaigning, is_quiet);
     }
 
     /// Publishes an event. If `is_quiet`, the usual log line is replaced by a short one at level debug.
-    fn publish_maybe_quietly(&self, event: &Event, is_quiet: bool) {
-        if is_quiet {
-            let Event { lease, replica, what, .. } = event;
-            let fence = event.fence.map(Fence::get);
-            subscriber::catch_subscriber_panic(
-                || debug!(target: TARGET, %lease, %replica, fence, "{}", what.name()),
-            );
-            self.notify_observers(event);
-        } else {
-            self.publish(event);
+    fn emit_maybe_quietly(
+        &self,
+        lease: &LeaseName,
+        fence: Option<Fence>,
+        is_shared: bool,
+        what: Happening,
+        is_quiet: bool,
+    ) {
+        if !is_quiet {
+            return self.publish(&Event { is_shared, ..self.event(lease, fence, what) });
+        }
+        let replica = &self.replica;
+        subscriber::catch_subscriber_panic(
+            || debug!(target: TARGET, %lease, %replica, fence = fence.map(Fence::get), "{}", what.name()),
+        );
+        if !self.observers.is_empty() {
+            self.notify_observers(&Event { is_shared, ..self.event(lease, fence, what) });
         }
     }
 

@@ -39,13 +39,9 @@ pub struct Standings {
     shared: Arc<Shared>,
 }
 
-/// The sending half of [`Standings`].
+/// The sending half of [`Standings`]. The stream ends when the last clone is dropped.
 #[derive(Debug, Clone)]
-pub(crate) struct StandingFeed {
-    shared: Arc<Shared>,
-    // Shared by all clones of the feed. The stream ends when the last one is dropped.
-    _close_on_drop: Arc<CloseOnDrop>,
-}
+pub(crate) struct StandingFeed(Arc<CloseOnDrop>);
 
 /// The state that both halves of the stream share.
 #[derive(Debug, Default)]
@@ -89,9 +85,17 @@ impl Standings {
     /// Creates an empty stream, and returns its sending and receiving halves.
     pub(crate) fn open() -> (StandingFeed, Self) {
         let shared = Arc::new(Shared::default());
-        let feed =
-            StandingFeed { shared: shared.clone(), _close_on_drop: Arc::new(CloseOnDrop(shared.clone())) };
-        (feed, Self { shared })
+        (StandingFeed(Arc::new(CloseOnDrop(shared.clone()))), Self { shared })
+    }
+
+    /// Takes all unread standings.
+    pub(crate) fn take_unread(&mut self) -> Vec<Stood> {
+        let mut queue = self.shared.queue();
+        let mut unread = Vec::from(std::mem::take(&mut queue.unread));
+        if let Some(first) = unread.first_mut() {
+            first.skipped = std::mem::take(&mut queue.skipped);
+        }
+        unread
     }
 
     /// Waits for the next standing. Returns `None` once the lease or election is over and all standings have
@@ -118,7 +122,8 @@ impl StandingFeed {
     ///
     /// A `Held` or `Jeopardy` is discarded if this term or a later one was lost.
     pub(crate) fn send(&self, fence: Fence, standing: Standing) {
-        let mut queue = self.shared.queue();
+        let CloseOnDrop(shared) = &*self.0;
+        let mut queue = shared.queue();
         // A late standing would make a lost term look held again.
         let is_term_over = queue.last_lost_fence.is_some_and(|lost_fence| fence <= lost_fence);
         if is_term_over && is_replaceable(&standing) {
@@ -137,9 +142,13 @@ impl StandingFeed {
             queue.unread.pop_front();
             queue.skipped += 1;
         }
+        if queue.unread.capacity() == 0 {
+            // Most terms have two: `Held`, and then `Lost`.
+            queue.unread.reserve_exact(2);
+        }
         queue.unread.push_back(Stood { fence, standing, skipped: 0 });
         drop(queue);
-        self.shared.changed.notify_one();
+        shared.changed.notify_one();
     }
 }
 

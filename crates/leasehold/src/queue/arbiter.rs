@@ -39,6 +39,7 @@ use super::{
     reads::{Freshness, Reads, STALE_AFTER},
     roster::{Ahead, Roster, SeenGrant},
     seats::Seats,
+    small_map::SmallMap,
     turns::{EntryName, LONG_QUEUE, Turns},
     window::{LocalWindow, SHORTEST_WINDOW},
 };
@@ -178,7 +179,7 @@ pub(super) struct Arbiter {
     pub(super) config: Config,
     places: Vec<Place>,
     /// The local waiters, in the order in which they are served.
-    waiters: BTreeMap<Key, Waiter>,
+    waiters: SmallMap<Key, Waiter>,
     /// Counts arrivals. It serves as a logical clock that orders waiters and reads.
     arrivals: u64,
     roster: Roster,
@@ -223,7 +224,7 @@ impl Arbiter {
     pub(super) fn new(now: Moment, config: Config, novelty: Novelty) -> Self {
         Self {
             places: vec![Place::unknown(now); config.places],
-            waiters: BTreeMap::new(),
+            waiters: SmallMap::default(),
             arrivals: 0,
             roster: Roster::new(config.id, config.window()),
             reads: Reads::default(),
@@ -339,11 +340,6 @@ impl Arbiter {
         }
         if let Some(from) = waiter.impatient_from {
             self.impatient.remove(&from);
-        }
-        if self.waiters.is_empty() {
-            // Free the maps. An emptied one would keep a kilobyte for as long as the lease is held.
-            self.waiters = BTreeMap::new();
-            self.turns = Turns::default();
         }
         emptied_entry
     }
@@ -497,7 +493,9 @@ impl Arbiter {
     /// Handles the write or refresh of a waiter's entry. Requests a read of the roster, unless the waiter's
     /// position is known or a local waiter without an offer is ahead of it.
     pub(super) fn on_enlisted(&mut self, now: Moment, key: Key) {
-        self.waiters.entry(key).and_modify(|waiter| waiter.is_enlisted = true);
+        if let Some(waiter) = self.waiters.get_mut(&key) {
+            waiter.is_enlisted = true;
+        }
         // An exclusive waiter's entry is refreshed often, so skip the read if one within the last ttl has
         // shown its position.
         let is_position_known = self.waiters.get(&key).is_some_and(|waiter| {
@@ -625,6 +623,12 @@ impl Arbiter {
     fn has_sharers(&self) -> bool {
         // Each exclusive waiter has one turn, and a sharer has none.
         self.waiters.len() > self.turns.count()
+    }
+
+    /// Returns whether the queue knows something that could serve a later caller: a read of the roster, or that
+    /// callers give up.
+    pub(super) fn has_history(&self) -> bool {
+        self.reads.last_at().is_some() || self.congestion.gave_up_at.is_some()
     }
 
     /// Returns the id from which the attempt ids for this waiter's offer are derived.

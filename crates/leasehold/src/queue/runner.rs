@@ -9,11 +9,12 @@
 
 use super::{
     arbiter::{Action, Arbiter, Config, Novelty},
-    choice::{Demand, LeaseChoice, ONLY_PLACE},
+    choice::{Access, Demand, LeaseChoice, ONLY_PLACE},
     id::{EXTENSION_PRIORITY, QueueId, is_exclusive_waiter},
     key::Key,
     place::Source,
     seats::Join,
+    small_map::SmallMap,
     turns::EntryName,
 };
 use crate::{
@@ -31,7 +32,7 @@ use crate::{
 use leasehold_core::{AttemptId, Candidacy, LeaseName, LeaseRecord, Moment, campaign::Obstacle, sync::lock};
 use std::{
     any::Any,
-    collections::{BTreeMap, HashMap, HashSet},
+    collections::{HashMap, HashSet},
     sync::{
         Arc, Mutex,
         atomic::{AtomicBool, Ordering},
@@ -83,7 +84,7 @@ pub(crate) struct Queues {
     map: Mutex<QueueMap>,
     /// Whether the last lease that this node requested for the first time was *new*: never held by anyone. A
     /// new lease has no waiters, so this predicts whether the next such request needs a read of the roster.
-    was_last_new: Arc<AtomicBool>,
+    was_last_new: AtomicBool,
 }
 
 #[derive(Debug, Default)]
@@ -95,22 +96,23 @@ struct QueueMap {
 
 /// Identifies a queue within its node.
 #[derive(Debug, PartialEq, Eq, Hash)]
-struct QueueKey {
+pub(super) struct QueueKey {
     roster: LeaseName,
-    /// Separates the callers of one semaphore that have different limits.
+    /// Separates the callers of one semaphore that have different limits. `None` for a plain lease.
     last_place: Option<LeaseName>,
 }
 
 impl QueueKey {
     fn of(choice: &LeaseChoice) -> Self {
-        Self { roster: choice.roster.clone(), last_place: choice.places.last().cloned() }
+        let last_place = if choice.is_semaphore() { choice.places.last().cloned() } else { None };
+        Self { roster: choice.roster.clone(), last_place }
     }
 }
 
 impl Queues {
     /// Returns a runner for the queue of `choice`, and creates the queue if necessary. If the map has grown
-    /// large, first evicts the unused queues.
-    pub(super) fn runner(&self, ctx: &Context, choice: &LeaseChoice) -> Runner {
+    /// large, first evicts the unused queues. A new queue takes its id from `random`.
+    pub(super) fn runner(&self, ctx: &Context, choice: &LeaseChoice, random: AttemptId) -> Runner {
         let mut map = lock(&self.map);
         if map.queues.len() >= map.sweep_at.max(MIN_SWEEP_SIZE) {
             // A queue is unused if only this map refers to it.
@@ -119,8 +121,21 @@ impl Queues {
             map.sweep_at = map.queues.len() * 2;
         }
         let entry = map.queues.entry(QueueKey::of(choice));
-        let queue = entry.or_insert_with(|| Arc::new(Mutex::new(self.new_queue(ctx, choice))));
+        let queue =
+            entry.or_insert_with(|| Arc::new(Mutex::new(self.new_queue(ctx, choice, QueueId::of(random)))));
         Runner { ctx: ctx.clone(), queue: queue.clone() }
+    }
+
+    /// Drops the queue of `runner` at once, unless another caller uses it. A node that locks each name once
+    /// would otherwise keep a thousand useless queues.
+    pub(super) fn remove_if_unused(&self, key: &QueueKey, runner: &Runner) {
+        // Only under this lock can a further caller get the queue.
+        let mut map = lock(&self.map);
+        // The map and `runner` are its two owners.
+        if Arc::strong_count(&runner.queue) == 2 {
+            let removed = map.queues.remove(key);
+            debug_assert!(removed.is_some_and(|queue| Arc::ptr_eq(&queue, &runner.queue)), "{key:?}");
+        }
     }
 
     /// Returns whether another caller of this node seems to hold this lease, or to wait for it.
@@ -129,7 +144,7 @@ impl Queues {
         lock(&self.map).queues.get(&key).is_some_and(|queue| Arc::strong_count(queue) > 1)
     }
 
-    fn new_queue(&self, ctx: &Context, choice: &LeaseChoice) -> Queue {
+    fn new_queue(&self, ctx: &Context, choice: &LeaseChoice, id: QueueId) -> Queue {
         // The places of a semaphore share their waiters, so a new place may have some.
         let may_be_new = matches!(&*choice.places, [only] if ctx.floors.get(only).is_none());
         let novelty = if !may_be_new {
@@ -139,16 +154,12 @@ impl Queues {
         } else {
             Novelty::PossiblyNew
         };
-        let config = Config {
-            id: QueueId::of(AttemptId::random()),
-            replica: ctx.replica.clone(),
-            places: choice.places.len(),
-            stride: ctx.stride(),
-        };
+        let config =
+            Config { id, replica: ctx.replica.clone(), places: choice.places.len(), stride: ctx.stride() };
         Queue {
             choice: choice.clone(),
             arbiter: Arbiter::new(ctx.now(), config, novelty),
-            was_last_new: may_be_new.then(|| self.was_last_new.clone()),
+            may_be_new,
             has_had_sharers: false,
             waiting: WaitState::default(),
         }
@@ -160,8 +171,8 @@ impl Queues {
 pub(super) struct Queue {
     choice: LeaseChoice,
     pub(super) arbiter: Arbiter,
-    /// The flag [`Queues::was_last_new`], to be updated with the first answer, if this lease may be new.
-    was_last_new: Option<Arc<AtomicBool>>,
+    /// Whether the lease may be new, so that the first answer must update [`Queues::was_last_new`].
+    may_be_new: bool,
     /// Whether a sharer has ever joined. Only then is the arbiter's highest known fencing token kept current.
     has_had_sharers: bool,
     waiting: WaitState,
@@ -170,11 +181,10 @@ pub(super) struct Queue {
 /// The state of a queue that is reset when its last caller leaves.
 #[derive(Debug, Default)]
 struct WaitState {
-    /// The callers with their ids. A sharer's id is the id of its roster entry.
-    callers: HashMap<Key, (Caller, AttemptId)>,
+    callers: SmallMap<Key, QueuedCaller>,
     /// The ids of the roster entries to write at the next [`Action::Enlist`], unless they are in `listed`.
     /// Each comes with the ttl of its caller's lease.
-    unlisted: BTreeMap<Key, (AttemptId, Duration)>,
+    unlisted: SmallMap<Key, (AttemptId, Duration)>,
     /// The entries that have been sent to the roster, and must be withdrawn.
     listed: HashSet<AttemptId>,
     /// The lease ttl of the most recently listed caller. It also applies to `extension` and `stand_in`.
@@ -189,15 +199,24 @@ struct WaitState {
     alarm: Option<Alarm>,
 }
 
+/// What the runner keeps of a [`Caller`].
+#[derive(Debug)]
+struct QueuedCaller {
+    /// A sharer's id is the id of its roster entry.
+    id: AttemptId,
+    access: Access,
+    on_event: Callback<QueueEvent>,
+}
+
 impl Queue {
-    /// Adds a caller, and returns its key and its id.
-    pub(super) fn join(&mut self, now: Moment, caller: Caller) -> (Key, AttemptId) {
+    /// Adds a caller, and returns its key and its id, which is made from `random`.
+    pub(super) fn join(&mut self, now: Moment, caller: Caller, random: AttemptId) -> (Key, AttemptId) {
         let config = &self.arbiter.config;
-        let mut new_id = config.id.waiter(AttemptId::random(), config.window());
+        let mut new_id = config.id.waiter(random, config.window());
         if caller.demand.access.is_shared() {
             new_id = new_id.into_shared();
             // A sharer's grant does not show whether the lease is new.
-            self.was_last_new = None;
+            self.may_be_new = false;
             self.has_had_sharers = true;
         }
         let id = self.arbiter.assign_entry(now, new_id, &caller.demand);
@@ -210,7 +229,9 @@ impl Queue {
         if needs_entry {
             self.waiting.unlisted.insert(key, (id, caller.demand.timing.ttl()));
         }
-        self.waiting.callers.insert(key, (caller, id));
+        self.waiting
+            .callers
+            .insert(key, QueuedCaller { id, access: caller.demand.access, on_event: caller.on_event });
         (key, id)
     }
 
@@ -226,9 +247,8 @@ impl Queue {
     /// Withdraws the entries that are no longer needed. After the last caller, also ends the watches and the
     /// alarm.
     pub(super) fn remove_caller(&mut self, ctx: &Context, key: Key, emptied_entry: Option<EntryName>) {
-        let Some((caller, id)) = self.waiting.callers.remove(&key) else { return };
-        let entry =
-            if caller.demand.access.is_shared() { Some(EntryName { key, id }) } else { emptied_entry };
+        let Some(QueuedCaller { id, access, .. }) = self.waiting.callers.remove(&key) else { return };
+        let entry = if access.is_shared() { Some(EntryName { key, id }) } else { emptied_entry };
         if let Some(entry) = entry {
             self.waiting.unlisted.remove(&entry.key);
             if !self.waiting.listed.is_empty() && !self.arbiter.shared_entries.is_used(entry.id) {
@@ -247,16 +267,22 @@ impl Queue {
     }
 
     pub(super) fn notify(&self, key: Key, event: QueueEvent) {
-        let (caller, _) = &self.waiting.callers[&key];
-        caller.on_event.call(event);
+        self.waiting.callers[&key].on_event.call(event);
     }
 
     /// Records whether the lease turned out to be new, as a prediction for the node's next unseen lease. Only
     /// the first call has an effect.
-    pub(super) fn record_first_answer(&mut self, is_new: bool) {
-        if let Some(was_last_new) = self.was_last_new.take() {
-            was_last_new.store(is_new, Ordering::Relaxed);
+    pub(super) fn record_first_answer(&mut self, queues: &Queues, is_new: bool) {
+        if std::mem::take(&mut self.may_be_new) {
+            queues.was_last_new.store(is_new, Ordering::Relaxed);
         }
+    }
+
+    /// Returns the queue's key if a new queue would serve later callers just as well.
+    pub(super) fn key_if_dispensable(&self) -> Option<QueueKey> {
+        let is_dispensable =
+            self.waiting.callers.is_empty() && !self.has_had_sharers && !self.arbiter.has_history();
+        is_dispensable.then(|| QueueKey::of(&self.choice))
     }
 }
 
@@ -323,7 +349,7 @@ impl Runner {
 
     /// Writes the roster entries that have not been written yet.
     fn enlist(&self, queue: &mut Queue) {
-        for (key, (id, ttl)) in std::mem::take(&mut queue.waiting.unlisted) {
+        while let Some((key, (id, ttl))) = queue.waiting.unlisted.pop_first() {
             if queue.waiting.listed.insert(id) {
                 queue.waiting.last_ttl = ttl;
                 let done = self.handler(move |arbiter, now, ()| arbiter.on_enlisted(now, key));
@@ -427,5 +453,24 @@ impl Runner {
     fn handler<T, F: Fn(&mut Arbiter, Moment, T)>(&self, event: F) -> impl Fn(T) + use<T, F> {
         let runner = self.clone();
         move |answer| runner.step(|queue, now| event(&mut queue.arbiter, now, answer))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::Node;
+
+    #[tokio::test(start_paused = true)]
+    async fn queue_outlasts_its_last_caller_only_if_it_has_read_the_roster() {
+        let node = Node::connect("memory:").await.unwrap();
+        // Only the first new name is asked for beside a read of its roster.
+        for name in ["first", "second", "third"] {
+            let guard = node.lease(name).acquire().await.unwrap();
+            assert!(node.queues().is_in_use(&LeaseName::new(name).unwrap().into()));
+            guard.release().await.unwrap();
+        }
+        let map = lock(&node.queues().map);
+        assert!(map.queues.keys().map(|key| key.roster.as_str()).eq(["first"]), "{:?}", map.queues.keys());
     }
 }

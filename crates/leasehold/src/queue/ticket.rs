@@ -17,12 +17,13 @@ use crate::{
     support::reply::Reply,
 };
 use leasehold_core::{AttemptId, Fence, Held, Moment, ReleaseOptions, campaign::Obstacle};
-use std::{ops::Range, time::Duration};
+use std::{ops::Range, sync::Arc, time::Duration};
 use tokio::sync::oneshot;
 
 /// Represents a caller while it waits in a queue, and then while it holds a place. Dropping it lets the next
 /// caller proceed.
 pub(crate) struct Ticket {
+    queues: Arc<Queues>,
     runner: Runner,
     key: Key,
     /// The id that the queue gave the caller. It shows whether the caller is a sharer.
@@ -45,10 +46,20 @@ enum State {
 
 impl Ticket {
     /// Enters the queue. The first *offer*, a permission to request a place, may be made before this returns.
-    pub(crate) fn take(ctx: &Context, queues: &Queues, choice: &LeaseChoice, caller: Caller) -> Self {
-        let runner = queues.runner(ctx, choice);
-        let (key, id) = runner.step(|queue, now| queue.join(now, caller));
-        Self { runner, key, id, state: State::Waiting, seat_check_period: None, unblock_successor: None }
+    pub(crate) fn take(ctx: &Context, queues: &Arc<Queues>, choice: &LeaseChoice, caller: Caller) -> Self {
+        // A queue and its waiter use different bytes of the number, so one system call serves both.
+        let random = AttemptId::random();
+        let runner = queues.runner(ctx, choice, random);
+        let (key, id) = runner.step(|queue, now| queue.join(now, caller, random));
+        Self {
+            queues: queues.clone(),
+            runner,
+            key,
+            id,
+            state: State::Waiting,
+            seat_check_period: None,
+            unblock_successor: None,
+        }
     }
 
     /// Reports that the request was not granted, with the holder if that is known. The caller keeps its
@@ -56,7 +67,7 @@ impl Ticket {
     pub(crate) fn on_refused(&self, held: Option<Held>) {
         self.runner.step(|queue, now| {
             let is_new_lease = false;
-            queue.record_first_answer(is_new_lease);
+            queue.record_first_answer(&self.queues, is_new_lease);
             queue.arbiter.on_answer(now, self.key, held);
         });
     }
@@ -67,7 +78,7 @@ impl Ticket {
         self.runner.step(|queue, now| {
             // The first request for an unseen lease is granted only if that lease is new.
             let is_new_lease = true;
-            queue.record_first_answer(is_new_lease);
+            queue.record_first_answer(&self.queues, is_new_lease);
             let emptied_entry = queue.arbiter.on_granted(now, self.key, place, fence, remaining);
             queue.remove_caller(&self.runner.ctx, self.key, emptied_entry);
         });
@@ -123,14 +134,14 @@ impl Ticket {
         }
 
         let ctx = &self.runner.ctx;
-        // Dropping `release` sends it, which covers the early returns below.
-        let release = PendingRelease::new(ctx.store_client.clone(), ctx.store.clone(), request);
-        let State::Holding { place, fence } = self.state else { return };
-        if is_lost || ctx.stop_holds.borrow().is_some() {
-            return;
-        }
+        let State::Holding { place, fence } = self.state else {
+            return request.send(&ctx.store_client, &ctx.store);
+        };
+        let may_pass_on = !is_lost && ctx.stop_holds.borrow().is_none();
         self.runner.step(|queue, now| {
-            let Some(next) = queue.arbiter.pass_on(now, place, fence) else { return };
+            let next = if may_pass_on { queue.arbiter.pass_on(now, place, fence) } else { None };
+            let Some(next) = next else { return request.send(&ctx.store_client, &ctx.store) };
+            let release = PendingRelease::new(ctx.store_client.clone(), ctx.store.clone(), request);
             let (reported_tx, reported_rx) = oneshot::channel();
             self.unblock_successor = Some(reported_tx);
             queue.offer(next, place, AcquireMode::After(Box::new(release), reported_rx));
@@ -192,14 +203,20 @@ impl Ticket {
 
 impl Drop for Ticket {
     fn drop(&mut self) {
-        self.runner.step(|queue, now| match self.state {
-            State::Waiting => {
-                queue.leave(&self.runner.ctx, now, self.key);
-                self.decline_seat(queue, now);
+        let dispensable = self.runner.step(|queue, now| {
+            match self.state {
+                State::Waiting => {
+                    queue.leave(&self.runner.ctx, now, self.key);
+                    self.decline_seat(queue, now);
+                }
+                // This does not detach, because the work may still run.
+                State::Sharing => queue.arbiter.on_sharer_left(now, self.key),
+                State::Holding { place, fence } => queue.arbiter.on_term_ended(now, place, fence),
             }
-            // This does not detach, because the work may still run.
-            State::Sharing => queue.arbiter.on_sharer_left(now, self.key),
-            State::Holding { place, fence } => queue.arbiter.on_term_ended(now, place, fence),
+            queue.key_if_dispensable()
         });
+        if let Some(key) = dispensable {
+            self.queues.remove_if_unused(&key, &self.runner);
+        }
     }
 }

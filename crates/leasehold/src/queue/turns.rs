@@ -4,9 +4,8 @@
 //! and removes one when it leaves. The callers use the turns in order. An entry gains further turns only in a
 //! long or congested queue. That keeps the roster short enough for every caller to read it.
 
-use super::{id, key::Key};
+use super::{id, key::Key, small_map::SmallMap};
 use leasehold_core::AttemptId;
-use std::collections::BTreeMap;
 
 /// Limits an entry to `waiters / PARTS` turns: 10 turns if 640 callers wait.
 ///
@@ -40,7 +39,7 @@ struct Entry {
 }
 
 /// The callers of one priority.
-#[derive(Debug, Default)]
+#[derive(Debug, Default, Clone, Copy)]
 struct Line {
     waiters: usize,
     /// The only entry that may grow.
@@ -51,9 +50,9 @@ struct Line {
 #[derive(Debug, Default)]
 pub(super) struct Turns {
     /// The entries, by the key of the caller that opened each.
-    entries: BTreeMap<Key, Entry>,
+    entries: SmallMap<Key, Entry>,
     /// The lines, by priority.
-    lines: BTreeMap<i32, Line>,
+    lines: SmallMap<i32, Line>,
     /// The number of turns in all entries, which equals the number of exclusive callers.
     count: usize,
 }
@@ -63,7 +62,7 @@ impl Turns {
     pub(super) fn add(&mut self, key: Key, id: AttemptId, is_congested: bool) {
         let parts = if is_congested { CONGESTED_PARTS } else { PARTS };
         self.count += 1;
-        let line = self.lines.entry(key.priority()).or_default();
+        let mut line = self.lines.get(&key.priority()).copied().unwrap_or_default();
         line.waiters += 1;
         match line.newest.and_then(|newest| self.entries.get_mut(&newest)) {
             Some(entry) if entry.in_use == 0 && entry.turns < line.waiters / parts => entry.turns += 1,
@@ -72,12 +71,15 @@ impl Turns {
                 self.entries.insert(key, Entry { id, turns: 1, in_use: 0 });
             }
         }
+        self.lines.insert(key.priority(), line);
     }
 
     /// Stops the newest entry from growing, so that later callers are listed behind a caller for shared
     /// access that has just arrived.
     pub(super) fn close_newest(&mut self, priority: i32) {
-        self.lines.entry(priority).and_modify(|line| line.newest = None);
+        if let Some(line) = self.lines.get_mut(&priority) {
+            line.newest = None;
+        }
     }
 
     pub(super) const fn count(&self) -> usize {
@@ -86,7 +88,7 @@ impl Turns {
 
     /// Returns whether the caller with this key has opened an entry that still exists.
     pub(super) fn has_entry(&self, key: Key) -> bool {
-        self.entries.contains_key(&key)
+        self.entries.get(&key).is_some()
     }
 
     /// Returns the ids of all entries.
@@ -108,7 +110,9 @@ impl Turns {
 
     /// Frees the turn that [`Self::begin_use`] has reserved.
     pub(super) fn end_use(&mut self, entry: Key) {
-        self.entries.entry(entry).and_modify(|entry| entry.in_use -= 1);
+        if let Some(entry) = self.entries.get_mut(&entry) {
+            entry.in_use -= 1;
+        }
     }
 
     /// Returns the position of the turn to remove when a caller gives up and the others move up. Normally
@@ -135,7 +139,7 @@ impl Turns {
     pub(super) fn remove(&mut self, position: Key) -> Option<EntryName> {
         if self.count == 1 {
             // Every uncontended hold comes here, and needs no search.
-            let (key, entry) = std::mem::take(self).entries.into_iter().next()?;
+            let (key, entry) = std::mem::take(self).entries.pop_first()?;
             return Some(EntryName { key, id: entry.id });
         }
         let priority = position.priority();

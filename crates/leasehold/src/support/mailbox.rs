@@ -1,22 +1,26 @@
 //! An unbounded channel for a task that receives few messages. tokio's `mpsc` allocates room for 32 messages
 //! at once, and every held lease would keep that memory.
 
+use super::reply::{Callback, Recipient};
 use leasehold_core::sync::lock;
 use std::{
     collections::VecDeque,
     future::poll_fn,
-    sync::{Arc, Mutex},
+    sync::{Arc, Mutex, MutexGuard},
     task::{Poll, Waker},
 };
 
 /// The receiving half. Dropping it drops all queued messages, and any that are sent later.
 ///
 /// No message is dropped under the lock, because its drop may send another.
-pub(crate) struct Mailbox<T>(Arc<Mutex<State<T>>>);
+pub(crate) struct Mailbox<T>(Arc<Channel<T>>);
 
 /// The sending half of a [`Mailbox`].
 #[derive(Debug)]
-pub(crate) struct Sender<T>(Arc<Mutex<State<T>>>);
+pub(crate) struct Sender<T>(Arc<Channel<T>>);
+
+#[derive(Debug)]
+struct Channel<T>(Mutex<State<T>>);
 
 #[derive(Debug)]
 struct State<T> {
@@ -27,21 +31,33 @@ struct State<T> {
 
 impl<T> Mailbox<T> {
     pub(crate) fn new() -> Self {
-        Self(Arc::new(Mutex::new(State { messages: VecDeque::new(), waker: None, is_closed: false })))
+        Self(Arc::new(Channel(Mutex::new(State {
+            messages: VecDeque::new(),
+            waker: None,
+            is_closed: false,
+        }))))
     }
 
     pub(crate) fn sender(&self) -> Sender<T> {
         Sender(self.0.clone())
     }
 
+    /// Returns a callback that sends its argument to this mailbox.
+    pub(crate) fn callback<A: Into<T>>(&self) -> Callback<A>
+    where
+        T: Send + 'static,
+    {
+        Callback::to(self.0.clone())
+    }
+
     pub(crate) fn try_recv(&mut self) -> Option<T> {
-        lock(&self.0).messages.pop_front()
+        self.0.lock().messages.pop_front()
     }
 
     /// Waits for the next message, even if no sender is left. Cancel safe.
     pub(crate) fn recv(&mut self) -> impl Future<Output = T> {
         poll_fn(|context| {
-            let mut state = lock(&self.0);
+            let mut state = self.0.lock();
             if let Some(message) = state.messages.pop_front() {
                 return Poll::Ready(message);
             }
@@ -55,7 +71,7 @@ impl<T> Drop for Mailbox<T> {
     fn drop(&mut self) {
         // Move the messages out, so that they are dropped after the lock is released.
         let closed = State { messages: VecDeque::new(), waker: None, is_closed: true };
-        let old_state = std::mem::replace(&mut *lock(&self.0), closed);
+        let old_state = std::mem::replace(&mut *self.0.lock(), closed);
         drop(old_state);
     }
 }
@@ -63,7 +79,23 @@ impl<T> Drop for Mailbox<T> {
 impl<T> Sender<T> {
     /// Queues a message, or drops it if the mailbox is gone.
     pub(crate) fn send(&self, message: T) {
-        let mut state = lock(&self.0);
+        self.0.send(message);
+    }
+}
+
+impl<T: Send, A: Into<T>> Recipient<A> for Channel<T> {
+    fn receive(&self, value: A) {
+        self.send(value.into());
+    }
+}
+
+impl<T> Channel<T> {
+    fn lock(&self) -> MutexGuard<'_, State<T>> {
+        lock(&self.0)
+    }
+
+    fn send(&self, message: T) {
+        let mut state = self.lock();
         if state.is_closed {
             // Unlock before `message` is dropped.
             drop(state);
@@ -97,7 +129,7 @@ mod tests {
 
     impl Drop for DropProbe {
         fn drop(&mut self) {
-            self.unlocked_tx.send(self.sender.0.try_lock().is_ok()).unwrap();
+            self.unlocked_tx.send(self.sender.0.0.try_lock().is_ok()).unwrap();
         }
     }
 

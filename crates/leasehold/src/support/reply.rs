@@ -25,11 +25,27 @@ impl<T> fmt::Debug for Reply<T> {
 }
 
 /// Receives a series of values, usually by sending them to an actor. Clones share the same function.
-pub(crate) struct Callback<T>(Arc<dyn Fn(T) + Send + Sync>);
+pub(crate) struct Callback<T>(Arc<dyn Recipient<T>>);
+
+/// What a [`Callback`] calls: a function, or shared state that takes the value.
+pub(crate) trait Recipient<T>: Send + Sync {
+    fn receive(&self, value: T);
+}
+
+impl<T, F: Fn(T) + Send + Sync> Recipient<T> for F {
+    fn receive(&self, value: T) {
+        self(value);
+    }
+}
 
 impl<T> Callback<T> {
     pub(crate) fn new(deliver: impl Fn(T) + Send + Sync + 'static) -> Self {
         Self(Arc::new(deliver))
+    }
+
+    /// Like [`Self::new`], but allocates nothing.
+    pub(crate) fn to(recipient: Arc<impl Recipient<T> + 'static>) -> Self {
+        Self(recipient)
     }
 
     /// Returns a [`Reply`] that converts its response with `wrap`, usually an enum variant, and passes it to
@@ -43,7 +59,7 @@ impl<T> Callback<T> {
     }
 
     pub(crate) fn call(&self, value: T) {
-        (self.0)(value);
+        (*self.0).receive(value);
     }
 }
 

@@ -66,8 +66,9 @@ struct Registry {
 /// The running children of a term, and whether more may start.
 #[derive(Default)]
 struct ChildSet {
-    tasks: JoinSet<()>,
-    /// Created on first use, because most terms make no blocking calls.
+    /// Created on first use, because most holds start no tasks.
+    tasks: Option<JoinSet<()>>,
+    /// Created on first use too.
     blocking_calls: Option<JoinSet<()>>,
     /// The actors that have not ended yet.
     actors: HashMap<ActorId, ActorCell>,
@@ -157,7 +158,7 @@ impl Children {
         };
 
         if let Some(mut running) = self.lock_if_open() {
-            running.tasks.spawn_on(guarded_task, &self.worker_runtime);
+            running.tasks.get_or_insert_default().spawn_on(guarded_task, &self.worker_runtime);
         }
     }
 
@@ -232,7 +233,7 @@ impl Children {
             running.on_end.insert(id, on_end);
         }
 
-        running.tasks.spawn(async move {
+        running.tasks.get_or_insert_default().spawn(async move {
             let start_error = join_actor(start_handle).await;
             if let Some(registry) = registry.upgrade() {
                 registry.on_actor_joined(id, start_error);
@@ -353,7 +354,9 @@ impl Children {
         if running.is_closed {
             return None;
         }
-        while running.tasks.try_join_next().is_some() {}
+        if let Some(tasks) = &mut running.tasks {
+            while tasks.try_join_next().is_some() {}
+        }
         Some(running)
     }
 
@@ -438,7 +441,9 @@ impl ChildSet {
     /// Blocking calls stay available if stopping descendants are spared.
     fn close(&mut self, which: Kill) {
         self.is_closed = true;
-        self.tasks.abort_all();
+        if let Some(tasks) = &mut self.tasks {
+            tasks.abort_all();
+        }
         if let Some(forest) = &self.forest {
             let roots = self.actors.values().filter(|actor| Some(*actor) != self.supervisor.as_ref());
             forest.kill(roots.cloned().collect(), which);
@@ -453,7 +458,9 @@ impl ChildSet {
     }
 
     async fn join_tasks_and_actors(&mut self) {
-        while self.tasks.join_next().await.is_some() {}
+        if let Some(tasks) = &mut self.tasks {
+            while tasks.join_next().await.is_some() {}
+        }
         for actor in self.actors.values() {
             let _ = actor.wait(None).await;
         }

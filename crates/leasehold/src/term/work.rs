@@ -10,10 +10,12 @@ use super::{
     guards::Guards,
     leadership::Leadership,
     liveness::Liveness,
+    notice::Notice,
     quiesce::Quiesce,
     resources::Resources,
     supervised::EndRecord,
 };
+use crate::support::reply::Recipient;
 use leasehold_core::{Clock, WorkEnd, sync::lock};
 use std::sync::{
     Arc, Mutex,
@@ -113,6 +115,13 @@ impl WorkState {
             // A `Term` that the user keeps must not keep the span open.
             drop(leadership.take_quiesce_span());
         }
+    }
+}
+
+/// Work that is not an actor has no mailbox, so its notices go to [`Quiesce`].
+impl Recipient<Notice> for WorkState {
+    fn receive(&self, notice: Notice) {
+        self.quiesce.on_notice(notice);
     }
 }
 

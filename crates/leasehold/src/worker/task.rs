@@ -64,7 +64,7 @@ impl WorkerFactory for TaskFactory {
         if !has_startup_phase {
             report_start(&term);
         }
-        let notify = Callback::new(move |notice| term.work.quiesce.on_notice(notice));
+        let notify = Callback::to(term.work);
         Ok(SpawnedWorker { cell: Some(actor.get_cell()), join, notify })
     }
 }

@@ -94,16 +94,17 @@ pub(super) async fn run(
         request.trace = span_context;
     }
     let task = AcquireTask { shared: &shared, request, within, span };
-    match mode {
-        AcquireMode::Plain | AcquireMode::Candidate { .. } => {
-            done(task.send(Precondition::None, permit).await);
-        }
-        AcquireMode::IfNew => done(task.send(Precondition::NeverHeld, permit).await),
-        AcquireMode::Shared(mode) => done(Some(task.share(mode, permit).await)),
+    let acquired = match mode {
+        AcquireMode::Plain | AcquireMode::Candidate { .. } => task.send(Precondition::None, permit).await,
+        AcquireMode::IfNew => task.send(Precondition::NeverHeld, permit).await,
+        AcquireMode::Shared(mode) => Some(task.share(mode, permit).await),
         AcquireMode::After(release, reported_rx) => {
-            Box::pin(task.send_after(*release, reported_rx, permit, done)).await;
+            return Box::pin(task.send_after(*release, reported_rx, permit, done)).await;
         }
-    }
+    };
+    // The span ends before the term begins.
+    drop(task);
+    done(acquired);
 }
 
 /// What must be true of a free lease for an exclusive request to take it.
@@ -123,7 +124,7 @@ struct AcquireTask<'a> {
 
 impl AcquireTask<'_> {
     /// Sends an exclusive request. Returns `None` if the precondition is not met.
-    async fn send(self, precondition: Precondition, permit: Permit) -> Option<Acquired> {
+    async fn send(&self, precondition: Precondition, permit: Permit) -> Option<Acquired> {
         let store = &self.shared.store;
         let sent = self.shared.clock.now();
         let answer = {
@@ -144,7 +145,7 @@ impl AcquireTask<'_> {
     }
 
     /// Sends a request for shared access.
-    async fn share(self, mode: ShareMode, permit: Permit) -> Acquired {
+    async fn share(&self, mode: ShareMode, permit: Permit) -> Acquired {
         self.span.record("shared", true);
         let sent = self.shared.clock.now();
         let answer = self
@@ -172,20 +173,22 @@ impl AcquireTask<'_> {
             release.send_with(&self.request, permit).instrument(self.span.clone()).await;
         let acquire = async {
             let _ = reported_rx.await;
-            done(match answer {
+            let acquired = match answer {
                 Some(answer) => Some(self.finish(sent, answer).await),
                 // The release went alone, so the acquire request is still to be sent.
                 None => {
                     let permit = self.shared.store.admission().urgent_permit();
                     self.send(Precondition::None, permit).await
                 }
-            });
+            };
+            drop(self);
+            done(acquired);
         };
         join(release.finish(release_answer), acquire).await;
     }
 
     /// Renews a grant that was slow to arrive, and records the answer in the span and the metrics.
-    async fn finish(self, mut sent: Moment, mut answer: Acquire) -> Acquired {
+    async fn finish(&self, mut sent: Moment, mut answer: Acquire) -> Acquired {
         let Self { shared: Shared { store, clock, meters, traces, .. }, request, span, .. } = self;
         let outcome = answer.as_str();
         let took = clock.now().since(sent);
@@ -210,8 +213,8 @@ impl AcquireTask<'_> {
 
         span.in_scope(|| meters.record(&Measurement::Acquire { lease: &request.name, outcome, took }));
         span.record("outcome", outcome);
-        record_details(&span, traces, &answer);
-        Acquired { sent, answer, trace: request.trace }
+        record_details(span, traces, &answer);
+        Acquired { sent, answer, trace: request.trace.clone() }
     }
 }
 

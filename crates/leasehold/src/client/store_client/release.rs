@@ -109,7 +109,7 @@ impl<'a> ReleaseTask<'a> {
     }
 
     /// Sends the release alone. `earlier_error` is from an earlier request that may have released the claim.
-    async fn send(&mut self, earlier_error: Option<StoreError>) -> Release {
+    async fn send(&mut self, earlier_error: Option<Box<StoreError>>) -> Release {
         let ReleaseRequest { claim, options, within, .. } = &self.request;
         let time_left = within.saturating_sub(self.started_at.elapsed());
         // The future is large, so it is pinned and not copied into its wrapper.
@@ -136,7 +136,9 @@ impl<'a> ReleaseTask<'a> {
         match answers {
             // Find out the outcome before the next term begins. The record names only the previous term, so
             // the end of the next one would erase the evidence.
-            Some((Release::Unknown(error), acquire)) => (self.send(Some(error)).await, Some(acquire)),
+            Some((Release::Unknown(error), acquire)) => {
+                (self.send(Some(Box::new(error))).await, Some(acquire))
+            }
             Some((release, acquire)) => (release, Some(acquire)),
             None => (self.send(None).await, None),
         }

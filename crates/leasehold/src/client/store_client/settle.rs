@@ -62,10 +62,11 @@ pub(super) async fn release(
     options: &ReleaseOptions,
     floor: Option<Fence>,
     within: Duration,
-    mut earlier_error: Option<StoreError>,
+    mut earlier_error: Option<Box<StoreError>>,
 ) -> Release {
-    let deadline = Instant::now() + within;
-    let retry_until = Instant::now() + within.min(MAX_RETRY_PERIOD);
+    let started_at = Instant::now();
+    let deadline = started_at + within;
+    let retry_until = started_at + within.min(MAX_RETRY_PERIOD);
     let mut backoff = Backoff::new(INITIAL_BACKOFF, MAX_BACKOFF, seed::of(claim.attempt));
     let store = &shared.short_timeout_store;
     loop {
@@ -75,7 +76,10 @@ pub(super) async fn release(
             Release::NotHolder(answer) => match earlier_error {
                 None => return Release::NotHolder(answer),
                 // An earlier request, whose answer was lost, may have released the claim.
-                Some(error) => return resolve_lost_release(store, claim, answer, error, time_left).await,
+                // The rare step is boxed, because a task reserves memory for its largest future.
+                Some(error) => {
+                    return Box::pin(resolve_lost_release(store, claim, answer, *error, time_left)).await;
+                }
             },
             Release::Released => return Release::Released,
             Release::Refused(error) if earlier_error.is_none() && error.retry() != Retry::Soon => {
@@ -91,7 +95,7 @@ pub(super) async fn release(
             telemetry::release_failed(store.incidents(), claim, &error);
             return Release::Unknown(error);
         }
-        earlier_error = Some(error);
+        earlier_error = Some(Box::new(error));
         sleep(delay).await;
     }
 }

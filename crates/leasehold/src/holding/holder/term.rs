@@ -737,8 +737,8 @@ impl HeldTerm {
         }
 
         // A group counts failed and killed work against its replica. A token that was too low is nobody's fault.
-        let is_outranked = self.ctx.floors.get(&self.claim().name) > Some(self.claim().fence);
-        let is_excused = is_outranked && !work.is_finished() && self.term.work.leadership().is_some();
+        let is_outranked = || self.ctx.floors.get(&self.claim().name) > Some(self.claim().fence);
+        let is_excused = !work.is_finished() && self.term.work.leadership().is_some() && is_outranked();
         let work = if is_excused { WorkEnd::Unknown } else { work };
 
         let options = ReleaseOptions { successor, note, work, unused, trace };

@@ -209,7 +209,9 @@ impl Arbiter {
     /// Lets the sharer send a request in this `mode`.
     fn offer_shared(&mut self, now: Moment, key: Key, mode: ShareMode) -> ServeOutcome {
         self.record_offer(now, key, ONLY_PLACE);
-        self.waiters.entry(key).and_modify(|waiter| waiter.may_join = mode != ShareMode::BeginOnly);
+        if let Some(waiter) = self.waiters.get_mut(&key) {
+            waiter.may_join = mode != ShareMode::BeginOnly;
+        }
         self.actions.push(Action::OfferShared(key, mode));
         ServeOutcome::Served
     }
