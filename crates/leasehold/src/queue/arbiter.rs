@@ -39,6 +39,7 @@ use super::{
     reads::{Freshness, Reads, STALE_AFTER},
     roster::{Ahead, Roster, SeenGrant},
     seats::Seats,
+    small_map::SmallMap,
     turns::{EntryName, LONG_QUEUE, Turns},
     window::{LocalWindow, SHORTEST_WINDOW},
 };
@@ -117,13 +118,15 @@ pub(super) enum Action {
     WakeAt(Moment),
 }
 
-/// The times by which a caller distinguishes a slow store from a silent one.
-#[derive(Debug, Clone, Copy)]
+/// What decides whether a caller stays beyond its time limit. The times tell a slow store from a silent one.
+#[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Progress {
     /// When the store last answered.
     pub(crate) answered_at: Option<Moment>,
     /// When the unanswered acquire request began, if there is one.
     pub(crate) asked_at: Option<Moment>,
+    /// Whether the lease was last seen held by sharers.
+    pub(crate) has_shared_term: bool,
 }
 
 /// The outcome of trying to serve the next waiter.
@@ -176,7 +179,7 @@ pub(super) struct Arbiter {
     pub(super) config: Config,
     places: Vec<Place>,
     /// The local waiters, in the order in which they are served.
-    waiters: BTreeMap<Key, Waiter>,
+    waiters: SmallMap<Key, Waiter>,
     /// Counts arrivals. It serves as a logical clock that orders waiters and reads.
     arrivals: u64,
     roster: Roster,
@@ -221,7 +224,7 @@ impl Arbiter {
     pub(super) fn new(now: Moment, config: Config, novelty: Novelty) -> Self {
         Self {
             places: vec![Place::unknown(now); config.places],
-            waiters: BTreeMap::new(),
+            waiters: SmallMap::default(),
             arrivals: 0,
             roster: Roster::new(config.id, config.window()),
             reads: Reads::default(),
@@ -337,11 +340,6 @@ impl Arbiter {
         }
         if let Some(from) = waiter.impatient_from {
             self.impatient.remove(&from);
-        }
-        if self.waiters.is_empty() {
-            // Free the maps. An emptied one would keep a kilobyte for as long as the lease is held.
-            self.waiters = BTreeMap::new();
-            self.turns = Turns::default();
         }
         emptied_entry
     }
@@ -495,7 +493,9 @@ impl Arbiter {
     /// Handles the write or refresh of a waiter's entry. Requests a read of the roster, unless the waiter's
     /// position is known or a local waiter without an offer is ahead of it.
     pub(super) fn on_enlisted(&mut self, now: Moment, key: Key) {
-        self.waiters.entry(key).and_modify(|waiter| waiter.is_enlisted = true);
+        if let Some(waiter) = self.waiters.get_mut(&key) {
+            waiter.is_enlisted = true;
+        }
         // An exclusive waiter's entry is refreshed often, so skip the read if one within the last ttl has
         // shown its position.
         let is_position_known = self.waiters.get(&key).is_some_and(|waiter| {
@@ -625,6 +625,12 @@ impl Arbiter {
         self.waiters.len() > self.turns.count()
     }
 
+    /// Returns whether the queue knows something that could serve a later caller: a read of the roster, or that
+    /// callers give up.
+    pub(super) fn has_history(&self) -> bool {
+        self.reads.last_at().is_some() || self.congestion.gave_up_at.is_some()
+    }
+
     /// Returns the id from which the attempt ids for this waiter's offer are derived.
     pub(super) fn attempt_id(&self, key: Key) -> AttemptId {
         self.waiters[&key].attempt_id()
@@ -634,7 +640,8 @@ impl Arbiter {
     pub(super) fn progress(&self) -> Progress {
         let offered_at = self.places[0].offered_at();
         let asked_at = offered_at.map(|at| self.contended_at.map_or(at, |contended_at| at.max(contended_at)));
-        Progress { answered_at: self.answered_at.max(self.contended_at), asked_at }
+        let has_shared_term = matches!(&self.obstacle, Some(Obstacle::Held(held)) if held.by.is_shared());
+        Progress { answered_at: self.answered_at.max(self.contended_at), asked_at, has_shared_term }
     }
 
     /// Returns the places that are not known to be taken, and are offered to no other waiter.
