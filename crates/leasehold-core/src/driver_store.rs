@@ -7,7 +7,9 @@
 //! ├─ sharing      joining, renewing and leaving a shared term
 //! ├─ name_locks   serializes the sharers of one process
 //! ├─ overlap      lets slow renewals of sharers use each other's writes
-//! └─ prune        removes unused leases
+//! ├─ prune        removes unused leases when an operator asks for it
+//! ├─ sweep        removes the leases that ask to be forgotten
+//! └─ floor        keeps the tokens of those names rising
 //! fences          the highest fencing token that each resource has accepted
 //! ├─ gate         a lock that keeps other writers out of a resource
 //! └─ shared_gates lets the callers of one process share a gate
@@ -27,6 +29,7 @@ mod candidates;
 mod contention;
 mod dyn_driver;
 mod fences;
+mod floor;
 mod forward;
 mod gate;
 mod leases;
@@ -38,6 +41,7 @@ mod prune;
 mod shared_gates;
 mod sharing;
 mod subscriber;
+mod sweep;
 
 use crate::{
     Acquire, Admit, BoxFuture, Force, LeaseName, Release, Renew, SharedStore, StoreError, Verb,
@@ -46,12 +50,18 @@ use crate::{
 };
 use cache::LeaseCache;
 use dyn_driver::DynDriver;
+use floor::NoFloor;
 use futures_util::TryStreamExt;
 use name_locks::NameLocks;
 use overlap::Overlaps;
 use shared_gates::SharedGates;
-use std::{fmt, panic::AssertUnwindSafe, sync::Arc};
+use std::{
+    fmt,
+    panic::AssertUnwindSafe,
+    sync::{Arc, atomic::AtomicBool},
+};
 use subscriber::Subscribers;
+use sweep::Sweeper;
 
 /// A store on top of a driver, with every operation that leasehold needs.
 ///
@@ -72,9 +82,10 @@ pub type Opening<'a> = BoxFuture<'a, Result<SharedStore, StoreError>>;
 struct ErasedStore {
     shared: Arc<Shared>,
     subscribers: Arc<Subscribers>,
+    sweeper: Arc<Sweeper>,
 }
 
-/// The state that requests share with the subscriber task.
+/// The state that requests share with the tasks of the subscriber and the sweeper.
 struct Shared {
     driver: Arc<dyn DynDriver>,
     cache: LeaseCache,
@@ -84,6 +95,9 @@ struct Shared {
     sharer_locks: NameLocks,
     /// The renewals of shared leases that are in flight.
     overlaps: Overlaps,
+    no_floor: NoFloor,
+    /// Whether [`Shared::announce_marks`] has succeeded.
+    has_announced_marks: AtomicBool,
 }
 
 impl<D: Driver> Clone for DriverStore<D> {
@@ -153,8 +167,11 @@ impl ErasedStore {
             gates: SharedGates::default(),
             sharer_locks: NameLocks::default(),
             overlaps: Overlaps::default(),
+            no_floor: NoFloor::default(),
+            has_announced_marks: AtomicBool::new(false),
         });
-        Self { subscribers: Arc::new(Subscribers::new(shared.clone())), shared }
+        let sweeper = Arc::new(Sweeper::new(shared.clone()));
+        Self { subscribers: Arc::new(Subscribers::new(shared.clone())), sweeper, shared }
     }
 }
 

@@ -13,18 +13,21 @@
 //! attachment.
 
 mod change;
+mod forgetting;
 mod sharing;
 mod text;
 
 #[doc(hidden)]
 pub use change::Raised;
 pub use change::{Decision, Next};
+pub(crate) use forgetting::Idleness;
 pub(crate) use sharing::ChangeTime;
 
 use crate::{
     AttemptId, Claim, Fence, LeaseName, LeaseRecord, LeaseState, NotHolder, Predecessor, ReplicaId,
     TraceContext, driver::Liveness, format::Format,
 };
+use forgetting::Forget;
 use serde::{Deserialize, Serialize};
 use sharing::SharedTerm;
 use std::{sync::Arc, time::Duration};
@@ -32,7 +35,7 @@ use std::{sync::Arc, time::Duration};
 /// A lease as stored.
 ///
 /// The record stays when a term ends, because the next fencing token must be higher. It is removed by
-/// pruning; see [`is_unused_since`](Self::is_unused_since).
+/// pruning (see [`is_unused_since`](Self::is_unused_since)), or if its last term has asked for that.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(from = "text::StoredLease", into = "text::StoredLease")]
 pub struct Lease {
@@ -54,6 +57,10 @@ pub struct Lease {
     /// The *sharers*, if several hold the term together. The holder in `owner` is then only their
     /// placeholder.
     shared: Option<Arc<SharedTerm>>,
+    /// Set if the last term has asked that the lease be forgotten after its use.
+    forget: Option<Forget>,
+    /// A token that the next term must exceed, because the name may have been forgotten. It is not stored.
+    floor: Option<Fence>,
 }
 
 /// The replica that holds a lease, or for which it is reserved.

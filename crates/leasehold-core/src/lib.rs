@@ -24,6 +24,8 @@ pub mod driver;
 pub mod driver_store;
 pub mod fenced;
 #[doc(hidden)]
+pub mod forget;
+#[doc(hidden)]
 pub mod format;
 pub mod handoff;
 pub mod lease;

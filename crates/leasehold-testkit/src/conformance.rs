@@ -54,6 +54,7 @@ mod damage;
 mod dropped;
 mod expiry;
 mod fast_forward;
+mod forgetting;
 mod gate;
 mod handoff;
 mod holding;
@@ -107,8 +108,9 @@ impl Case {
     /// case takes seconds.
     #[must_use]
     pub fn is_timed(&self) -> bool {
-        const TIMED_NAME_PARTS: [&str; 15] = [
+        const TIMED_NAME_PARTS: [&str; 16] = [
             "rule_02_the_counter_outlives",
+            "rule_02_forgotten_names",
             "rule_03_renewing_keeps",
             "rule_03_a_late_",
             "rule_04_a_repeated_attempt",

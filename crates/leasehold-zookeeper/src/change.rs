@@ -4,6 +4,9 @@
 //! of the value and TTL nodes, so it fails if either was written since the entry was read. The exception is
 //! an extension of a lease, which skips the check of the TTL node, so that overlapping renewals do not
 //! conflict.
+//!
+//! The versions of a node begin again when it is removed and created anew, as with a forgotten name that
+//! returns. So a write of a lease or a mark also checks a node that each removal writes.
 
 use crate::{
     entry::{StoredEntry, encode_ttl},
@@ -45,6 +48,9 @@ async fn commit(
 
     let options = link.options(CreateMode::Persistent);
     let mut writer = client.new_multi_writer();
+    if let Some(stored) = stored {
+        add_removal_check(&mut writer, swap, stored, &options)?;
+    }
     add_value_operations(&mut writer, swap, stored, value, &options)?;
     if !removes_nodes(swap) {
         add_ttl_operation(&mut writer, swap, stored, &options)?;
@@ -64,6 +70,31 @@ async fn commit(
 /// created the nodes again, their version numbers would repeat.
 fn removes_nodes(swap: &Swap) -> bool {
     swap.write == Write::Delete && swap.key.collection != Collection::Gate
+}
+
+/// Returns the path of the node whose version a swap must check, because removals write it.
+pub(crate) fn removals_to_check(swap: &Swap) -> Option<String> {
+    if swap.write == Write::Extend { None } else { nodes::removals(&swap.key) }
+}
+
+/// Checks that the entry was not removed since it was read. A removal also records itself.
+fn add_removal_check(
+    writer: &mut MultiWriter<'_>,
+    swap: &Swap,
+    stored: &StoredEntry,
+    options: &CreateOptions<'_>,
+) -> Result<(), Error> {
+    let Some(path) = removals_to_check(swap) else { return Ok(()) };
+    match (stored.removals, &swap.write) {
+        (Some(version), Write::Delete) => writer.add_set_data(&path, &[], Some(version)),
+        (Some(version), _) => writer.add_check_version(&path, version),
+        (None, Write::Delete) => writer.add_create(&path, &[], options),
+        // A transaction can check that a node is missing only by creating it.
+        (None, _) => {
+            writer.add_create(&path, &[], options)?;
+            writer.add_delete(&path, None)
+        }
+    }
 }
 
 /// Writes, checks or deletes the value node. If the swap removes that node, it removes the TTL node too.

@@ -58,8 +58,8 @@ type ReadResult = Result<Option<StoredEntry>, DriverError>;
 enum ReadScope {
     /// The value and the TTL.
     Entry,
-    /// Also whether there is an attachment.
-    WithAttachment,
+    /// Also whether there is an attachment, and the count of removals.
+    ForWrite,
 }
 
 /// The outcome of a conditional write that the server has answered.
@@ -116,22 +116,24 @@ impl ZooKeeperDriver {
                 .map_err(|error| driver_error(&error))?;
         }
 
-        // Each key has two or three results, in the order of `read_nodes`. All of them are consumed before an
+        // Each key has two to four results, in the order of `read_nodes`. All of them are consumed before an
         // error is returned, so that the next key starts at its own.
         let mut results = results.into_iter();
         let entries = keys.iter().map(|key| {
             let value = node_data(results.next());
             let ttl = node_data(results.next());
-            let has_attachment = scope == ReadScope::WithAttachment
+            let has_attachment = scope == ReadScope::ForWrite
                 && matches!(results.next(), Some(MultiReadResult::Children { .. }));
-            let value = value?;
-            let ttl = ttl?;
-            value.map(|value| StoredEntry::decode(key, value, ttl, has_attachment, &leader_time)).transpose()
+            let has_removals = scope == ReadScope::ForWrite && nodes::removals(key).is_some();
+            let removals = if has_removals { node_data(results.next()) } else { Ok(None) };
+            let Some(value) = value? else { return Ok(None) };
+            let stored = StoredEntry::decode(key, value, ttl?, has_attachment, &leader_time)?;
+            Ok(Some(StoredEntry { removals: removals?.map(|(_, stat)| stat.version), ..stored }))
         });
         Ok(entries.collect())
     }
 
-    /// Reads the value node, the TTL node and, if `scope` asks for it, the attachment node of each key.
+    /// Reads the value node, the TTL node and, if `scope` asks for it, the other nodes of each key.
     async fn read_nodes(
         client: &Client,
         keys: &[&Key],
@@ -141,9 +143,12 @@ impl ZooKeeperDriver {
         for key in keys {
             reader.add_get_data(&nodes::value(key))?;
             reader.add_get_data(&nodes::ttl(key))?;
-            if scope == ReadScope::WithAttachment {
+            if scope == ReadScope::ForWrite {
                 // Listing the children shows whether the node exists, without transferring its data.
                 reader.add_get_children(&nodes::attachment(key))?;
+                if let Some(path) = nodes::removals(key) {
+                    reader.add_get_data(&path)?;
+                }
             }
         }
 
@@ -192,7 +197,7 @@ impl ZooKeeperDriver {
                 Err(error) => return Err(error.with_unknown(lost_response.is_some())),
             }
 
-            let read = self.read(&[&swap.key], ReadScope::WithAttachment).await.pop().unwrap_or(Ok(None));
+            let read = self.read(&[&swap.key], ReadScope::ForWrite).await.pop().unwrap_or(Ok(None));
             stored = read.map_err(|error| error.with_unknown(lost_response.is_some()))?;
         }
         // The attempts are used up, so report the entry as contended.
@@ -313,8 +318,9 @@ impl Driver for ZooKeeperDriver {
         }
 
         let keys: Vec<_> = swaps.iter().map(|swap| &swap.key).collect();
-        let changes_attachment = swaps.iter().any(|swap| swap.attachment != Attachment::Keep);
-        let scope = if changes_attachment { ReadScope::WithAttachment } else { ReadScope::Entry };
+        let needs_all_nodes =
+            |swap: &Swap| swap.attachment != Attachment::Keep || change::removals_to_check(swap).is_some();
+        let scope = if swaps.iter().any(needs_all_nodes) { ReadScope::ForWrite } else { ReadScope::Entry };
         let reads = self.read(&keys, scope).await;
         let requests: Vec<_> = swaps.iter().zip(reads).map(|(swap, read)| self.swap(swap, read)).collect();
         stream::iter(requests).buffered(MAX_CONCURRENT_REQUESTS).collect().await

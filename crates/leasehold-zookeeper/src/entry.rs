@@ -24,6 +24,8 @@ pub(crate) struct StoredEntry {
     pub(crate) is_overdue: bool,
     /// Whether the entry has an attachment. Always false if the read did not check that.
     pub(crate) has_attachment: bool,
+    /// The version of the node that counts [removals](nodes::removals), if that was read and exists.
+    pub(crate) removals: Option<i32>,
 }
 
 /// Encodes a value with a new stamp.
@@ -73,7 +75,7 @@ impl StoredEntry {
 
         let entry = Entry { version, value, liveness, session: None };
         let ttl_stat = ttl_node.map(|(_, stat)| stat);
-        Ok(Self { entry, value_stat, ttl_stat, is_overdue, has_attachment })
+        Ok(Self { entry, value_stat, ttl_stat, is_overdue, has_attachment, removals: None })
     }
 
     /// Returns the entry, if it still exists: an entry that is not permanent is gone when it expires.

@@ -6,6 +6,7 @@
 //! /lease/LEASE                  the value of an entry without an item
 //! /candidate/LEASE/ID           the value of an entry with the item ID
 //! /time/candidate:LEASE:ID      the TTL of an entry, counted from the last write of this node
+//! /time/removals:N              an empty node, written with each removal of a lease or mark whose key hashes to N
 //! /attachment/lease:LEASE       the attachment of an entry
 //! /clock, /term                 empty nodes, which the module `clock` writes to read the leader's time
 //! ```
@@ -15,10 +16,16 @@
 //! In names, everything except ASCII letters, digits, `-`, `_`, and dots after the first character is
 //! percent-encoded, because ZooKeeper refuses some characters, and `.` and `..` have a meaning.
 
-use leasehold_core::driver::{
-    Collection, Key, Selection,
-    path::{self, decode, encode},
+use leasehold_core::{
+    driver::{
+        Collection, Key, Selection,
+        path::{self, decode, encode},
+    },
+    format::checksum,
 };
+
+/// How many nodes count removals. With a single one, each removal would make all other writes start again.
+const REMOVAL_NODES: u32 = 256;
 
 /// Returns the path of an entry's value.
 pub(crate) fn value(key: &Key) -> String {
@@ -33,6 +40,13 @@ pub(crate) fn ttl(key: &Key) -> String {
 /// Returns the path of an entry's attachment.
 pub(crate) fn attachment(key: &Key) -> String {
     format!("/attachment/{}", flat_name(key))
+}
+
+/// Returns the path of the node that counts the removals of an entry and of some others, if the entry is of a
+/// kind that may be removed and created again.
+pub(crate) fn removals(key: &Key) -> Option<String> {
+    matches!(key.collection, Collection::Lease | Collection::FenceMark)
+        .then(|| format!("/time/removals:{}", checksum(&key.group) % REMOVAL_NODES))
 }
 
 /// Returns the path of a group, or of its only entry.

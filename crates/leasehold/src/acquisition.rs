@@ -39,6 +39,8 @@ pub(crate) struct AcquireOptions {
     pub(crate) patience: Patience,
     /// Whether the store should end the lease as soon as this process dies.
     pub(crate) crash_witness: bool,
+    /// How long the store keeps the lease after its use, if not for ever.
+    pub(crate) forget_after: Option<Duration>,
     /// The caller's trace.
     pub(crate) trace: TraceContext,
     /// When the wait for the lease began.
@@ -206,7 +208,8 @@ impl Acquisition {
             trace,
         };
         let unsent = self.ctx.store.admission().count_unsent();
-        let call = AcquireCall { request, mode, within: self.options.timing.trust() };
+        let forget_after = self.options.forget_after;
+        let call = AcquireCall { request, mode, within: self.options.timing.trust(), forget_after };
         let has_failed = matches!(self.campaign.obstacle(), Some(Obstacle::Store(_) | Obstacle::Late { .. }));
         StoreClientMsg::Acquire { call, unsent, is_repeat, has_failed, done }
     }

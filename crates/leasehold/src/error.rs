@@ -31,6 +31,16 @@ pub enum ConfigError {
         /// The renewal interval.
         renew_every: Duration,
     },
+    /// The time of [`Lease::forget_after`](crate::Lease::forget_after) is too short to be safe.
+    #[error(
+        "a forget_after of {time:?} is too short for delayed requests: with this ttl, use {min:?} or more"
+    )]
+    ForgetTooSoon {
+        /// The requested value.
+        time: Duration,
+        /// The shortest value that the ttl allows.
+        min: Duration,
+    },
     /// The store does not support a crash witness: a connection or file lock whose end shows that its holder
     /// has died.
     #[error("this {kind} store does not support crash witnesses: turn the option off, or use another store")]

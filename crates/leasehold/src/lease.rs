@@ -320,6 +320,36 @@ impl Lease {
         self
     }
 
+    /// Lets the store forget the name once it has been unused for `time`, also if its holder has crashed. Use
+    /// this if you lock a new name for each order or request. By default, a name stays for ever.
+    ///
+    /// `time` must be at least 30 s and at least twice the ttl, or the hold fails with
+    /// [`ConfigError::ForgetTooSoon`]. The name is usually gone within one and a half times that. The nodes
+    /// that use this setting remove such names in the background, so it takes no job of yours.
+    ///
+    /// If the name returns, its fencing token is still higher than all before it, but the term has no
+    /// predecessor. The hold that began the last term decides, and a lease with a note stays.
+    ///
+    /// **On SQLite and etcd, no process of version 0.1.10 or earlier may use the same names**, because it would
+    /// count their tokens from 1 again. A store that is not built on a
+    /// [`Driver`](crate::store::driver::Driver) ignores the setting.
+    ///
+    /// ```
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> Result<(), leasehold::BoxError> {
+    /// # let node = leasehold::Node::connect("memory:").await?;
+    /// use std::time::Duration;
+    ///
+    /// let guard = node.lease("order/4711").forget_after(Duration::from_mins(1)).acquire().await?;
+    /// guard.release().await?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub const fn forget_after(mut self, time: Duration) -> Self {
+        self.options.forget_after = Some(time);
+        self
+    }
+
     /// Waits at most this long for the lease. Default: no limit. A zero duration is equivalent to
     /// [`try_once`](Self::try_once).
     ///
@@ -598,6 +628,7 @@ impl Lease {
             timing: settings.timing,
             patience: self.wait.patience(begun),
             crash_witness: self.options.crash_witness,
+            forget_after: self.options.forget_after,
             trace: ctx.traces.here(),
             begun,
             lane: Lane::of_hold(self.options.priority, self.wait.limit()),

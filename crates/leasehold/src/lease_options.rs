@@ -1,7 +1,7 @@
 //! The settings of leases and elections, and the setters that both share.
 
 use crate::{context::Context, error::ConfigError, holding::holder::Settings, queue::Access};
-use leasehold_core::{LeaseName, Timing};
+use leasehold_core::{LeaseName, Timing, forget};
 use std::time::Duration;
 
 /// The shortest timeout of a release.
@@ -22,6 +22,8 @@ pub(crate) struct LeaseOptions {
     pub(crate) join_within: Duration,
     pub(crate) abort_on_overrun: bool,
     pub(crate) max_silence: Option<Duration>,
+    /// Only holds have a setter for this.
+    pub(crate) forget_after: Option<Duration>,
 }
 
 impl Default for LeaseOptions {
@@ -36,6 +38,7 @@ impl Default for LeaseOptions {
             join_within: Duration::from_secs(2),
             abort_on_overrun: false,
             max_silence: None,
+            forget_after: None,
         }
     }
 }
@@ -73,6 +76,12 @@ impl LeaseOptions {
         let renew_every = timing.renew_every();
         if let Some(max_silence) = self.max_silence.filter(|max| *max <= renew_every) {
             return Err(ConfigError::SilenceTooShort { max_silence, renew_every });
+        }
+
+        // A release or an acquisition whose answer was lost is settled from the record, for about a ttl.
+        let min = forget::MIN_TIME.max(timing.ttl() * 2);
+        if let Some(time) = self.forget_after.filter(|time| *time < min) {
+            return Err(ConfigError::ForgetTooSoon { time, min });
         }
 
         Ok(Settings {

@@ -372,6 +372,14 @@ pub trait LeaseStore: Send + Sync + fmt::Debug + 'static {
         }))
     }
 
+    /// Sweeps for names to [forget](crate::forget), with the shortest ttl in place of the time that protects
+    /// delayed requests. Only for the conformance suite, which cannot wait that long. The default refuses.
+    #[doc(hidden)]
+    fn sweep_early(&self) -> BoxFuture<'_, Result<(), StoreError>> {
+        let kind = StoreErrorKind::Config("this store does not forget names".into());
+        Box::pin(std::future::ready(Err(StoreError::new(kind, Verb::Prune, self.address()))))
+    }
+
     /// Opens a watch, whose first events are the current states. The watch survives reconnections, but need
     /// not report expiry (rule 7).
     fn watch(&self, scope: Scope) -> BoxFuture<'_, Result<Watch, StoreError>>;

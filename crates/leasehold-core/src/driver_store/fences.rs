@@ -68,7 +68,13 @@ impl Shared {
 
     /// Reads the mark, and checks that the lease has issued this fencing token. The lease's counter only
     /// grows, so the check stays valid.
-    async fn read_mark(&self, request: &FenceRequest<'_>) -> Result<Option<Entry>, DriverError> {
+    ///
+    /// The marks of a forgotten lease are gone. So a token that is as old as those is stale as soon as the
+    /// lease has issued a higher one.
+    async fn read_mark(
+        &self,
+        request: &FenceRequest<'_>,
+    ) -> Result<Result<Option<Entry>, Stale>, DriverError> {
         let keys = [Key::lease(request.lease), request.mark_key()];
         let [lease_key, mark_key] = &keys;
         let mut entries = self.driver.get(&keys).await;
@@ -77,20 +83,33 @@ impl Shared {
 
         // An accepted fencing token was also issued, even if the store has lost the lease since.
         let accepted = self.accepted_fence(mark.as_ref(), mark_key)?;
-        let issued = self.parse_lease(lease_key, lease_entry.as_ref())?.lease.fence;
-        let highest = issued.max(accepted);
-        if highest.is_some_and(|highest| request.fence <= highest) {
-            return Ok(mark);
+        let lease = self.parse_lease(lease_key, lease_entry.as_ref())?.lease;
+        let fence = request.fence;
+        let never_issued = |highest| {
+            StoreErrorKind::NeverIssued { fence, highest, resource: request.resource.clone() }.into()
+        };
+        let highest = lease.fence.max(accepted);
+        if highest < Some(fence) {
+            return Err(never_issued(highest));
         }
 
-        let fence = request.fence;
-        let resource = request.resource.clone();
-        Err(StoreErrorKind::NeverIssued { fence, highest, resource }.into())
+        let is_past = lease.fence.is_none_or(|issued| issued > fence);
+        if is_past && accepted <= Some(fence) && self.may_be_forgotten(fence).await? {
+            let Some(highest) = lease.fence else { return Err(never_issued(None)) };
+            return Ok(Err(Stale { presented: fence, highest }.logged(request.resource)));
+        }
+        if lease.forget_after().is_some() {
+            Box::pin(self.announce_marks()).await?;
+        }
+        Ok(Ok(mark))
     }
 
     /// Raises the mark to the request's token, unless that is stale. Retries after each conflict.
     async fn admit(&self, request: &FenceRequest<'_>) -> Result<Admit, DriverError> {
-        let mut mark = self.read_mark(request).await?;
+        let mut mark = match self.read_mark(request).await? {
+            Ok(mark) => mark,
+            Err(stale) => return Ok(Admit::Stale(stale)),
+        };
         loop {
             if let Some(stale) = self.check_stale(request, mark.as_ref())? {
                 return Ok(Admit::Stale(stale));
@@ -123,7 +142,7 @@ impl Shared {
     ) -> Result<GateGuard, Admit> {
         let to_outcome = |error| self.failure_outcome::<Admit>(error, Verb::CheckFence, request.lease);
         // Check before waiting: a fencing token that is stale now stays stale.
-        let mark = self.read_mark(request).await.map_err(to_outcome)?;
+        let mark = self.read_mark(request).await.map_err(to_outcome)?.map_err(Admit::Stale)?;
         if let Some(stale) = self.check_stale(request, mark.as_ref()).map_err(to_outcome)? {
             return Err(Admit::Stale(stale));
         }

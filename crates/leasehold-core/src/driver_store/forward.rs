@@ -128,6 +128,10 @@ impl<D: Driver> LeaseStore for DriverStore<D> {
         self.erased.prune_pages(options)
     }
 
+    fn sweep_early(&self) -> BoxFuture<'_, Result<(), StoreError>> {
+        self.erased.sweep_early()
+    }
+
     fn watch(&self, scope: Scope) -> BoxFuture<'_, Result<Watch, StoreError>> {
         self.erased.watch(scope)
     }

@@ -9,7 +9,7 @@
 //! A *floor* is a number that the next fencing token must exceed. A *mark* is the highest token that a
 //! resource has accepted. A *crash witness* is a session through which the store sees that a holder has died.
 
-use super::{ErasedStore, Outcome, Shared, cache::Snapshot, contention::Contention, prune};
+use super::{ErasedStore, Outcome, Shared, cache::Snapshot, contention::Contention, prune, sweep};
 use crate::{
     Acquire, AcquireRequest, BoxFuture, Capabilities, Claim, Fence, Finding, Force, Granted, LeaseName,
     LeaseRecord, LeaseStore, Note, Reach, Release, ReleaseOptions, Renew, Renewal, ReplicaId, Scope,
@@ -18,13 +18,14 @@ use crate::{
         Collection, Condition, DriverError, Entry, Found, Key, Listed, Liveness, Swap, Swapped, Version,
         link::Limits,
     },
+    forget::{self, MANY_NAMES},
     lease::{Decision, Lease, Next, Owner, Raised},
     listing::{Paged, PruneOptions, Pruned},
     store::{ShareMode, SharedRecord, Sharers},
 };
 use futures_util::{
     TryStreamExt,
-    future::{join, join_all},
+    future::{OptionFuture, join, join_all},
 };
 use std::{
     cmp::Reverse,
@@ -81,7 +82,7 @@ impl Shared {
         let mut is_fresh = false;
 
         for _ in 0..MAX_ATTEMPTS {
-            self.recover_counter(name, verb, &mut snapshot).await?;
+            let floor_read = self.recover_counter(name, verb, &mut snapshot).await?;
             let (swap, next, answer) = match decide(&snapshot.lease, snapshot.liveness) {
                 Decision::Answer(answer) if is_fresh => return Ok(answer),
                 Decision::Refuse(kind) if is_fresh => return Err(kind.into()),
@@ -96,8 +97,9 @@ impl Shared {
                     // This cannot happen: only a held lease is extended, and that has an entry.
                     None => return Err(StoreErrorKind::Other.into()),
                 },
-                Decision::Write(next, answer) => {
-                    self.pace_tokens(&snapshot, &next).await;
+                Decision::Write(mut next, answer) => {
+                    self.check_inherited_token(verb, &snapshot, &next).await?;
+                    self.prepare_write(&snapshot, &mut next).await;
                     (snapshot.swap_to(&key, &next), Some(next), answer)
                 }
             };
@@ -107,7 +109,9 @@ impl Shared {
             match result {
                 Ok(Swapped::Done(version)) => {
                     let lease = next.map_or_else(|| snapshot.lease.clone(), |next| Arc::new(next.lease));
+                    let granted_fence = lease.holder().and(lease.fence);
                     self.cache_write(name, lease, version, ttl);
+                    self.check_created_token(&snapshot, granted_fence, floor_read).await?;
                     return Ok(answer);
                 }
                 Ok(Swapped::Unconfirmed(version, kind)) => {
@@ -145,22 +149,6 @@ impl Shared {
         self.cache.remember(name, if is_held { snapshot.held_locally() } else { snapshot });
     }
 
-    /// Before a lease without an entry is acquired, sets the counter in `snapshot` to the highest token that
-    /// a resource has accepted. This is needed only if tokens do not follow a clock.
-    pub(super) async fn recover_counter(
-        &self,
-        name: &LeaseName,
-        verb: Verb,
-        snapshot: &mut Snapshot,
-    ) -> Result<(), DriverError> {
-        if verb == Verb::Acquire && snapshot.version.is_none() && self.clock_floor().is_none() {
-            // The entry may have been deleted, so only the marks show how high the counter was.
-            let highest = self.highest_mark(name).await.map_err(|error| error.with_unknown(false))?;
-            Arc::make_mut(&mut snapshot.lease).fence = highest;
-        }
-        Ok(())
-    }
-
     /// Revokes a grant that too few replicas of the store have. The note and the successor's reservation that
     /// it consumed are restored, but its fencing token stays used. If the same attempt has been repeated
     /// since, the entry has a new version, and is left alone.
@@ -176,6 +164,7 @@ impl Shared {
     ) -> DriverError {
         let mut lease = before.lease.settled(before.liveness);
         lease.fence = fence;
+        lease.set_forget_after(forget::time(), || self.change_time().stamp);
         let ttl = matches!(lease.owner, Owner::Successor(_)).then(|| before.liveness.left());
         let revocation = |live| {
             let condition = Condition::Unchanged { version: version.clone(), live };
@@ -223,6 +212,17 @@ impl Shared {
         Fence::new(time.saturating_sub(1)).ok()
     }
 
+    /// Completes the next state before it is written. The request that begins a term decides whether the
+    /// lease is forgotten afterwards.
+    pub(super) async fn prepare_write(&self, snapshot: &Snapshot, next: &mut Next) {
+        let is_new_term = next.lease.holder().is_some() && next.lease.fence > snapshot.lease.fence;
+        let forget_after = if is_new_term { forget::time() } else { snapshot.lease.forget_after() };
+        next.lease.set_forget_after(forget_after, || self.change_time().stamp);
+        if is_new_term {
+            self.pace_tokens(next).await;
+        }
+    }
+
     /// Sleeps for 1 ms if the token of a new term is more than [`MAX_LEAD_MILLIS`] ahead of the server's
     /// clock. [`clock_floor`](Self::clock_floor) prevents duplicate tokens only if a busy lease does not
     /// issue them faster than the clock advances.
@@ -230,11 +230,9 @@ impl Shared {
     /// The write is conditional on the previous term still being the last, so the pause separates the two
     /// terms, whichever processes hold them. The pause is fixed and does not wait for the clock to catch up,
     /// because the clock may have been set back by hours.
-    pub(super) async fn pace_tokens(&self, snapshot: &Snapshot, next: &Next) {
-        let is_new_term = next.lease.holder().is_some() && next.lease.fence > snapshot.lease.fence;
+    async fn pace_tokens(&self, next: &Next) {
         // The floor is one millisecond behind the server's clock.
-        if is_new_term
-            && let Some(floor) = self.clock_floor()
+        if let Some(floor) = self.clock_floor()
             && let Some(fence) = next.lease.fence
             && fence.get() > floor.get() + 1 + MAX_LEAD_MILLIS
         {
@@ -303,14 +301,14 @@ impl Shared {
         let key = Key::lease(&claim.name);
         let request = self.prepare_request(request).ok()?;
         let snapshot = self.cache.recall(name);
-        let (released_lease, next, granted) = snapshot.lease.release_and_acquire(
+        let (released_lease, mut next, granted) = snapshot.lease.release_and_acquire(
             snapshot.liveness,
             self.driver.time(),
             (claim, options),
             &request,
         )?;
 
-        self.pace_tokens(&snapshot, &next).await;
+        self.prepare_write(&snapshot, &mut next).await;
         let acquired = match self.swap(snapshot.swap_to(&key, &next)).await {
             Ok(Swapped::Done(version)) => {
                 let snapshot =
@@ -497,18 +495,37 @@ impl Shared {
     /// because it does not parse values.
     async fn diagnose(&self) -> Result<Vec<Finding>, DriverError> {
         let mut findings = self.driver.diagnose().await?;
-        let records = match self.list("").await {
+        let records = match self.list_all(Collection::Lease, "").await {
+            Ok(entries) => {
+                findings.extend(many_names(&entries));
+                self.parse_records(entries)
+            }
             Err(error) if *error.kind() == StoreErrorKind::Denied => {
                 vec![Err(error.into_store_error(Verb::Diagnose, self.driver.address(), None))]
             }
             // If listing fails otherwise, the driver's findings explain why.
-            records => records.unwrap_or_default(),
+            Err(_) => Vec::new(),
         };
 
         findings.extend(findings_for(records.into_iter().filter_map(Result::err)));
         findings.sort_by_key(|finding| Reverse(finding.severity));
         Ok(findings)
     }
+}
+
+/// Returns a finding if many leases are vacant, and stay for ever.
+fn many_names(leases: &Listed) -> Option<Finding> {
+    let stays = |entry: &&Entry| !entry.liveness.is_live() && !Lease::mentions_forgetting(&entry.value);
+    let count = leases.iter().filter_map(|(_, entry)| entry.as_ref().ok()).filter(stays).count();
+    if count < MANY_NAMES {
+        return None;
+    }
+    let text = format!(
+        "The store keeps {count} vacant leases, and never forgets them. If a program locks a new name for each \
+         order or request, the store will fill up. Set `forget_after` on such leases, and remove the old ones \
+         with `leasehold prune`."
+    );
+    Some(Finding { severity: Severity::Warning, code: "many-names", text })
 }
 
 /// Summarizes the errors of a listing, in one finding for each kind of problem.
@@ -567,14 +584,18 @@ impl LeaseStore for ErasedStore {
 
     fn acquire<'a>(&'a self, request: &'a AcquireRequest) -> BoxFuture<'a, Acquire> {
         Box::pin(async move {
+            let first_sweep = self.sweeper.on_request(request.ttl);
             let answer = self.shared.acquire(request).await;
+            OptionFuture::from(first_sweep).await;
             answer.unwrap_or_else(|error| self.shared.failure_outcome(error, Verb::Acquire, &request.name))
         })
     }
 
     fn acquire_new<'a>(&'a self, request: &'a AcquireRequest) -> BoxFuture<'a, Option<Acquire>> {
         Box::pin(async move {
+            let first_sweep = self.sweeper.on_request(request.ttl);
             let answer = self.shared.acquire_new(request).await;
+            OptionFuture::from(first_sweep).await;
             answer.unwrap_or_else(|error| {
                 Some(self.shared.failure_outcome(error, Verb::Acquire, &request.name))
             })
@@ -583,7 +604,9 @@ impl LeaseStore for ErasedStore {
 
     fn share<'a>(&'a self, request: &'a AcquireRequest, mode: ShareMode) -> BoxFuture<'a, Acquire> {
         Box::pin(async move {
+            let first_sweep = self.sweeper.on_request(request.ttl);
             let answer = self.shared.share(request, mode).await;
+            OptionFuture::from(first_sweep).await;
             answer.unwrap_or_else(|error| self.shared.failure_outcome(error, Verb::Acquire, &request.name))
         })
     }
@@ -726,6 +749,13 @@ impl LeaseStore for ErasedStore {
     fn prune_pages<'a>(&'a self, options: &'a PruneOptions) -> Paged<'a, Pruned> {
         let pages = prune::pages(&self.shared, options);
         Box::pin(pages.map_err(|error| self.shared.error(error, Verb::Prune, None)))
+    }
+
+    fn sweep_early(&self) -> BoxFuture<'_, Result<(), StoreError>> {
+        Box::pin(async move {
+            let result = sweep::sweep(&self.shared, Duration::ZERO, Duration::ZERO).await;
+            result.map(drop).map_err(|error| self.shared.error(error, Verb::Prune, None))
+        })
     }
 
     fn watch(&self, scope: Scope) -> BoxFuture<'_, Result<Watch, StoreError>> {

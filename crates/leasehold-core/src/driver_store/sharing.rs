@@ -171,8 +171,8 @@ impl Shared {
         let mut first_conflict: Option<Arc<Lease>> = None;
 
         for _ in 0..MAX_ATTEMPTS {
-            self.recover_counter(name, verb, &mut snapshot).await?;
-            let (next, answer) = match decide(&snapshot, first_conflict.as_deref()) {
+            let floor_read = self.recover_counter(name, verb, &mut snapshot).await?;
+            let (mut next, answer) = match decide(&snapshot, first_conflict.as_deref()) {
                 Decision::Write(next, answer) => (next, answer),
                 // No swap will validate the cached state, so read the lease, and decide again.
                 _ if !is_fresh => {
@@ -186,14 +186,17 @@ impl Shared {
                 Decision::Extend(..) => return Err(StoreErrorKind::Other.into()),
             };
 
-            self.pace_tokens(&snapshot, &next).await;
+            self.check_inherited_token(verb, &snapshot, &next).await?;
+            self.prepare_write(&snapshot, &mut next).await;
             // Only a join must be replicated, like the grant of an exclusive lease.
             let swap = Swap { confirmed: verb == Verb::Acquire, ..snapshot.swap_to(&key, &next) };
             let sent_at = Instant::now();
             match self.swap(swap).await.inspect_err(|_| self.cache.forget(name))? {
                 Swapped::Done(version) => {
                     let liveness = next.ttl.map_or(Liveness::Expired, Liveness::Live);
+                    let fence = next.lease.fence;
                     self.cache.remember(name, Snapshot::new(Arc::new(next.lease), Some(version), liveness));
+                    self.check_created_token(&snapshot, fence, floor_read).await?;
                     return Ok(answer);
                 }
                 // The write is unconfirmed, but other sharers may rely on the term, so do not revoke it. The

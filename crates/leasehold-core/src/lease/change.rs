@@ -90,8 +90,10 @@ impl Lease {
         if next.spent.contains(&request.attempt) {
             return Decision::Refuse(StoreErrorKind::SpentAttempt);
         }
-        let Some(fence) = Fence::after(next.fence, request.floor) else {
-            let highest = next.fence.max(request.floor).unwrap_or(Fence::MAX);
+        let floor = request.floor.max(self.floor);
+        next.floor = None;
+        let Some(fence) = Fence::after(next.fence, floor) else {
+            let highest = next.fence.max(floor).unwrap_or(Fence::MAX);
             return Decision::Refuse(StoreErrorKind::FenceExhausted(highest));
         };
 
@@ -287,6 +289,8 @@ impl Lease {
             spent: std::iter::once(holder.attempt).chain(self.spent.first().copied()).collect(),
             note: None,
             shared: None,
+            forget: self.forget,
+            floor: None,
         }
     }
 

@@ -27,7 +27,7 @@ use crate::{
     roster::Barrier,
     store::{ShareMode, Sharers},
 };
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 /// The serialized size of a lease beyond which no seat is added. It is below an entry's limit of 4,096 bytes,
 /// because the counters in the record gain digits over time.
@@ -229,6 +229,11 @@ impl Lease {
     /// Returns the number of seats in the stored term, or zero if it is not shared.
     pub(crate) fn seat_count(&self) -> u32 {
         self.shared.as_ref().map_or(0, |term| term.seats.len() as u32)
+    }
+
+    /// Returns the ttl that the last write gave the stored term, if that is shared.
+    pub(crate) fn shared_ttl(&self) -> Option<Duration> {
+        self.shared.as_deref().map(SharedTerm::ttl)
     }
 
     /// Returns the current term if it is shared and live.

@@ -1,6 +1,6 @@
 //! The stored form of a lease: JSON, so that operators can read it with the store's own tools.
 
-use super::{Holder, Lease, Owner, sharing::SharedTerm};
+use super::{Forget, Holder, Lease, Owner, sharing::SharedTerm};
 use crate::{AttemptId, Fence, Predecessor, ReplicaId, TraceContext, format::Format};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
@@ -53,6 +53,8 @@ pub(super) struct StoredLease {
     spent: Vec<AttemptId>,
     #[serde(default, skip_serializing_if = "is_default")]
     note: Option<Fence>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    forget: Option<Forget>,
 }
 
 /// The serialized form of an [`Owner`], with the sharers added to the holder.
@@ -83,7 +85,9 @@ fn is_default<T: Default + PartialEq>(value: &T) -> bool {
 }
 
 impl From<Lease> for StoredLease {
-    fn from(Lease { format, fence, owner, predecessor, spent, note, shared }: Lease) -> Self {
+    fn from(
+        Lease { format, fence, owner, predecessor, spent, note, shared, forget, floor: _ }: Lease,
+    ) -> Self {
         let owner = match owner {
             Owner::Nobody => StoredOwner::Nobody,
             Owner::Successor(successor) => StoredOwner::Successor(successor),
@@ -91,13 +95,23 @@ impl From<Lease> for StoredLease {
                 StoredOwner::Holder { replica, attempt, since, crash_witness, trace, inherited, shared }
             }
         };
-        Self { v: format, fence, owner, predecessor, spent, note }
+        Self { v: format, fence, owner, predecessor, spent, note, forget }
     }
 }
 
 impl From<StoredLease> for Lease {
-    fn from(StoredLease { v, fence, owner, predecessor, spent, note }: StoredLease) -> Self {
-        let vacant = Self { format: v, fence, owner: Owner::Nobody, predecessor, spent, note, shared: None };
+    fn from(StoredLease { v, fence, owner, predecessor, spent, note, forget }: StoredLease) -> Self {
+        let vacant = Self {
+            format: v,
+            fence,
+            owner: Owner::Nobody,
+            predecessor,
+            spent,
+            note,
+            shared: None,
+            forget,
+            floor: None,
+        };
         match owner {
             StoredOwner::Nobody => vacant,
             StoredOwner::Successor(successor) => Self { owner: Owner::Successor(successor), ..vacant },

@@ -40,13 +40,15 @@ end
 
 local ends = ttl == '0' and '0000000000000' or format('%013d', now + ttl + 1)
 -- A released lease expires now, so that `prune` finds the end of its use.
-if ttl == '0' and sub(key, -7) == '}:lease' then ends = format('%013d', now) end
+local is_lease = sub(key, -7) == '}:lease'
+if ttl == '0' and is_lease then ends = format('%013d', now) end
 local entry = ARGV[2] .. ' ' .. ends .. ' ' .. (found and #version == 16 and version or NONE) .. ' ' .. text
 local orphaned = is_orphaned(entry)
 if orphaned then return type(orphaned) == 'table' and orphaned or 'unseen' end
 
 local done = pcall('SET', key, entry)
-if is_full(done) and (is_live or ttl == '0') then
+-- A full server refuses only new claims. A sweep that frees memory must first write the floor, which has a ttl too.
+if is_full(done) and (is_live or ttl == '0' or not is_lease) then
   call('DEL', key)
   done = pcall('SET', key, entry)
 end

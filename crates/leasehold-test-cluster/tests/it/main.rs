@@ -17,6 +17,7 @@ mod databases;
 mod deploys;
 mod elections;
 mod findings;
+mod forgetting;
 mod former_lease;
 mod hangs;
 mod histories;

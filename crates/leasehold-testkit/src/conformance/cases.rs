@@ -75,6 +75,7 @@ macro_rules! __leasehold_cases {
             names::rule_12_prefixes_hold_no_wildcards
             listing::a_list_is_ordered_and_complete
             listing::rule_02_leases_that_nobody_uses_go_and_no_fence_comes_again
+            forgetting::rule_02_forgotten_names_go_and_return_with_higher_fences
             dropped::a_dropped_acquire_was_sent_or_never_asked
             dropped::a_dropped_renewal_leaves_the_claim_alive
             dropped::a_dropped_release_was_sent_or_never_asked

@@ -138,9 +138,10 @@ impl FaultyStore {
             }
             Fault::Straggle(delay) => {
                 let delay = *delay;
+                let forget_after = leasehold_core::forget::time();
                 spawn(async move {
                     tokio::time::sleep(delay).await;
-                    straggler.await;
+                    leasehold_core::forget::after(forget_after, straggler).await;
                 });
                 on_failure(Failure::Unknown(new_error(StoreErrorKind::TimedOut(Duration::ZERO))))
             }

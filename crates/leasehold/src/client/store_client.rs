@@ -11,6 +11,7 @@
 mod acquire;
 mod cleanup;
 mod in_flight;
+mod lasting_names;
 mod release;
 mod renewal_meters;
 mod renewals;
@@ -38,6 +39,7 @@ use crate::{
 };
 use cleanup::Cleanup;
 use in_flight::InFlight;
+use lasting_names::LastingNames;
 use leasehold_core::{
     AttemptId, Clock, LeaseName, LeaseRecord, ReplicaId, StoreError, store::SharedRecord, tenure::Action,
 };
@@ -144,6 +146,7 @@ struct Shared {
     /// The worst outcome so far, which the node's shutdown reports. Tasks update it directly, because a
     /// release can time out during a shutdown long before the store client closes.
     worst_outcome: WorstOutcome,
+    lasting_names: LastingNames,
     /// Set when closing begins.
     is_closing: watch::Sender<bool>,
 }

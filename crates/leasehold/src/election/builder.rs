@@ -423,6 +423,7 @@ impl ElectionBuilder {
             timing: settings.timing,
             patience: Patience::Forever,
             crash_witness: self.options.crash_witness,
+            forget_after: None,
             trace: ctx.traces.here(),
             begun: ctx.now(),
             is_quiet: false,

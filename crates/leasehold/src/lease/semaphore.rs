@@ -71,6 +71,12 @@ impl Semaphore {
         self
     }
 
+    /// Lets the store forget each place once it has been unused for `time`. See [`Lease::forget_after`].
+    pub const fn forget_after(mut self, time: Duration) -> Self {
+        self.lease.options.forget_after = Some(time);
+        self
+    }
+
     /// Declares that the work of `term` needs this place even during a shutdown. See [`Lease::for_term`].
     pub fn for_term(self, term: &Term) -> Self {
         Self { lease: self.lease.for_term(term) }

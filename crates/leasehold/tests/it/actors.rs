@@ -12,6 +12,7 @@ mod drains;
 mod elections;
 mod electors;
 mod fenced;
+mod forgetting;
 mod guards;
 mod handoffs;
 mod holds;

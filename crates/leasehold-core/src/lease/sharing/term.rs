@@ -17,7 +17,7 @@ pub(in crate::lease) struct SharedTerm {
     /// At least the ttl of each sharer that has not left.
     ttl_ms: u64,
     /// Counts the writes of this term.
-    pub(super) writes: u64,
+    pub(in crate::lease) writes: u64,
     /// The replica of each seat, by the id of the attempt with which it joined.
     pub(super) seats: BTreeMap<AttemptId, ReplicaId>,
     /// Whether a sharer has joined without a seat. The term then ends only by expiry.

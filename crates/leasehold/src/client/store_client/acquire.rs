@@ -10,7 +10,7 @@ use crate::{
 };
 use futures_util::future::join;
 use leasehold_core::{
-    Acquire, AcquireRequest, Fence, Moment, Renew, Renewal, TraceContext, store::ShareMode,
+    Acquire, AcquireRequest, Fence, Moment, Renew, Renewal, TraceContext, forget, store::ShareMode,
 };
 use std::{pin::pin, sync::Arc, time::Duration};
 use tokio::sync::oneshot;
@@ -26,6 +26,8 @@ pub(crate) struct AcquireCall {
     pub(crate) mode: AcquireMode,
     /// The timeout of the request: the longest time for which a grant could be trusted.
     pub(crate) within: Duration,
+    /// How long the store keeps the lease after its use, if not for ever.
+    pub(crate) forget_after: Option<Duration>,
 }
 
 /// How a lease is asked for.
@@ -76,9 +78,18 @@ pub(crate) struct Acquired {
 
 /// Sends the request, and passes the answer to `done`. The answer is `None` if [`AcquireMode::IfNew`] found a
 /// free lease that was held before.
-pub(super) async fn run(
+pub(super) fn run(
     shared: Arc<Shared>,
-    AcquireCall { mut request, mode, within }: AcquireCall,
+    call: AcquireCall,
+    permit: Permit,
+    done: impl FnOnce(Option<Acquired>),
+) -> impl Future<Output = ()> {
+    forget::after(call.forget_after, send_call(shared, call, permit, done))
+}
+
+async fn send_call(
+    shared: Arc<Shared>,
+    AcquireCall { mut request, mode, within, forget_after }: AcquireCall,
     permit: Permit,
     done: impl FnOnce(Option<Acquired>),
 ) {
@@ -93,7 +104,8 @@ pub(super) async fn run(
         // The record stores the acquire's own context, so that a successor can link to it.
         request.trace = span_context;
     }
-    let task = AcquireTask { shared: &shared, request, within, span };
+    let is_lasting_hold = forget_after.is_none() && !matches!(mode, AcquireMode::Candidate { .. });
+    let task = AcquireTask { shared: &shared, request, within, span, is_lasting_hold };
     match mode {
         AcquireMode::Plain | AcquireMode::Candidate { .. } => {
             done(task.send(Precondition::None, permit).await);
@@ -119,6 +131,8 @@ struct AcquireTask<'a> {
     request: AcquireRequest,
     within: Duration,
     span: Span,
+    /// Whether the request is that of a hold whose name stays in the store for ever.
+    is_lasting_hold: bool,
 }
 
 impl AcquireTask<'_> {
@@ -186,6 +200,9 @@ impl AcquireTask<'_> {
 
     /// Renews a grant that was slow to arrive, and records the answer in the span and the metrics.
     async fn finish(self, mut sent: Moment, mut answer: Acquire) -> Acquired {
+        if self.is_lasting_hold {
+            self.shared.lasting_names.count(&answer);
+        }
         let Self { shared: Shared { store, clock, meters, traces, .. }, request, span, .. } = self;
         let outcome = answer.as_str();
         let took = clock.now().since(sent);

@@ -6,6 +6,7 @@
 use super::{
     AcquireCall, AcquireMode, Acquired, ReleaseRequest, Shared, StoreClientArgs, StoreClientMsg, acquire,
     cleanup::{Cleanup, Leftover},
+    lasting_names::LastingNames,
     release,
     renewals::{DueRenewal, Renewals, end_of_trust},
     settle::{self, MIN_TIMEOUT},
@@ -99,6 +100,7 @@ impl InFlight {
             meters: args.meters,
             traces: args.traces,
             worst_outcome: args.worst_outcome,
+            lasting_names: LastingNames::default(),
             is_closing: watch::Sender::new(false),
         };
         let shared = Arc::new(shared);

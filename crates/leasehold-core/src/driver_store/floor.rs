@@ -1,0 +1,205 @@
+//! Keeps fencing tokens rising although leases are forgotten.
+//!
+//! One entry of the store has the *floor*, which the first token of every new entry must exceed. A sweep
+//! forgets only leases whose tokens the floor has covered for [`NOTICE`]. The entry's own ttl measures that
+//! time, so no clocks are compared. Where tokens follow the store's clock, that clock serves as the floor,
+//! and a sweep spares the tokens of the last `NOTICE`.
+//!
+//! So a token is high enough if its entry was created within `NOTICE` of reading the floor. A request that
+//! took longer may create the entry after the name was used and forgotten. Such a token is never handed out,
+//! and the next term takes its token from the floor again.
+
+use super::{Shared, cache::Snapshot};
+use crate::{
+    BootClock, Clock, Fence, LeaseName, Moment, StoreErrorKind, Verb,
+    driver::{Collection, DriverError, Entry, Key},
+    forget,
+    format::Format,
+    lease::Next,
+    sync::lock,
+};
+use futures_util::future::join;
+use serde::{Deserialize, Serialize};
+use std::{
+    sync::{Arc, Mutex},
+    time::Duration,
+};
+use tokio::time::Instant;
+
+/// How long the floor covers a token before its lease may be forgotten.
+pub(super) const NOTICE: Duration = Duration::from_secs(forget::MIN_TIME.as_secs() / 2);
+/// How long a floor is relied on after it was read. The rest of [`NOTICE`] allows for the rates of clocks.
+const TRUST: Duration = Duration::from_secs(12);
+/// How long the finding that a store has no floor is reused. It saves a read for each new name.
+const REUSE: Duration = Duration::from_secs(3);
+
+/// The value of the floor's entry.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+pub(super) struct Floor {
+    #[serde(rename = "v")]
+    format: Format,
+    /// New entries get tokens above this one.
+    pub(super) floor: Option<Fence>,
+    /// No lease with a higher token has been forgotten. It is `floor` as of the start of the latest sweep.
+    pub(super) forgotten: Option<Fence>,
+}
+
+impl Floor {
+    /// Returns the key of the entry. It is among the marks, which every driver keeps for ever.
+    pub(super) fn key() -> Key {
+        Key::new(Collection::FenceMark, "leasehold", "forgotten-names")
+    }
+
+    pub(super) fn to_text(&self) -> String {
+        self.format.write(self)
+    }
+}
+
+/// When a read of the floor began.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct ReadTime {
+    /// This clock runs while the machine sleeps.
+    boot: Moment,
+    /// This clock follows simulated time.
+    runtime: Instant,
+}
+
+impl ReadTime {
+    fn now() -> Self {
+        Self { boot: BootClock.now(), runtime: Instant::now() }
+    }
+
+    fn elapsed(self) -> Duration {
+        BootClock.now().since(self.boot).max(self.runtime.elapsed())
+    }
+}
+
+/// When this process last found that the store has no floor, because nobody has asked it to forget a name.
+#[derive(Debug, Default)]
+pub(super) struct NoFloor(Mutex<Option<ReadTime>>);
+
+impl NoFloor {
+    pub(super) fn clear(&self) {
+        *lock(&self.0) = None;
+    }
+}
+
+impl Shared {
+    pub(super) fn parse_floor(&self, entry: Option<&Entry>) -> Result<Floor, DriverError> {
+        let Some(entry) = entry else { return Ok(Floor::default()) };
+        let (floor, format) = Format::read::<Floor>(&entry.value)
+            .map_err(|problem| DriverError::corrupt(self.driver.name(&Floor::key()), problem))?;
+        Ok(Floor { format, ..floor })
+    }
+
+    /// Reads the floor, unless the store had none a moment ago.
+    async fn read_floor(&self) -> Result<(Floor, ReadTime), DriverError> {
+        let last_read = *lock(&self.no_floor.0);
+        if let Some(read_time) = last_read
+            && read_time.elapsed() < REUSE
+            && forget::time().is_none()
+        {
+            return Ok((Floor::default(), read_time));
+        }
+
+        let read_time = ReadTime::now();
+        let entry = match self.find(&Floor::key()).await {
+            // Credentials that are limited to single leases cannot read the floor, and must keep working.
+            Err(error) if *error.kind() == StoreErrorKind::Denied && forget::time().is_none() => None,
+            entry => entry.map_err(|error| error.with_unknown(false))?,
+        };
+        *lock(&self.no_floor.0) = entry.is_none().then_some(read_time);
+        Ok((self.parse_floor(entry.as_ref())?, read_time))
+    }
+
+    /// Returns whether a lease with this token may have been forgotten.
+    pub(super) async fn may_be_forgotten(&self, fence: Fence) -> Result<bool, DriverError> {
+        let (floor, _) = Box::pin(self.read_floor()).await?;
+        Ok(Some(fence) <= floor.forgotten)
+    }
+
+    /// Before a lease without an entry, or with a young one, is acquired, tells `snapshot` which tokens the
+    /// name may have had before. Returns when the floor was read, if it was.
+    pub(super) async fn recover_counter(
+        &self,
+        name: &LeaseName,
+        verb: Verb,
+        snapshot: &mut Snapshot,
+    ) -> Result<Option<ReadTime>, DriverError> {
+        if verb != Verb::Acquire || snapshot.liveness.is_live() || !snapshot.lease.is_young() {
+            return Ok(None);
+        }
+        if let Some(floor) = self.clock_floor() {
+            // The floor of the request is older than the snapshot.
+            Arc::make_mut(&mut snapshot.lease).set_floor(Some(floor));
+            return Ok(None);
+        }
+        Box::pin(self.recover_counted(name, snapshot)).await.map(Some)
+    }
+
+    /// Does the work of [`recover_counter`](Self::recover_counter) for a store that counts its tokens.
+    async fn recover_counted(
+        &self,
+        name: &LeaseName,
+        snapshot: &mut Snapshot,
+    ) -> Result<ReadTime, DriverError> {
+        let has_entry = snapshot.version.is_some();
+        // The entry may have been deleted by hand, so only the marks show how high the counter was.
+        let highest_mark = async { if has_entry { Ok(None) } else { self.highest_mark(name).await } };
+        let (highest_mark, floor) = join(highest_mark, self.read_floor()).await;
+        let highest_mark = highest_mark.map_err(|error| error.with_unknown(false))?;
+        let (floor, read_time) = floor?;
+
+        let lease = Arc::make_mut(&mut snapshot.lease);
+        lease.fence = lease.fence.max(highest_mark);
+        lease.set_floor(floor.floor);
+        Ok(read_time)
+    }
+
+    /// Before a request is granted the token of a first term that it has not begun itself, checks that token.
+    /// Such a request repeats an attempt, or joins sharers.
+    pub(super) async fn check_inherited_token(
+        &self,
+        verb: Verb,
+        before: &Snapshot,
+        next: &Next,
+    ) -> Result<(), DriverError> {
+        let is_inherited =
+            verb == Verb::Acquire && before.lease.is_unproven() && next.lease.fence == before.lease.fence;
+        if !is_inherited {
+            return Ok(());
+        }
+        // The entry is at least as old as the part of its ttl that has passed.
+        let ttl = before.lease.shared_ttl().or(next.ttl).unwrap_or_default();
+        self.check_first_token(next.lease.fence, ttl.saturating_sub(before.liveness.left())).await
+    }
+
+    /// After a write, checks the token of an entry that it has created. `read_time` is the answer of
+    /// [`recover_counter`](Self::recover_counter).
+    pub(super) async fn check_created_token(
+        &self,
+        before: &Snapshot,
+        fence: Option<Fence>,
+        read_time: Option<ReadTime>,
+    ) -> Result<(), DriverError> {
+        if before.version.is_some() || read_time.is_some_and(|read_time| read_time.elapsed() < TRUST) {
+            return Ok(());
+        }
+        // The claim exists, so the caller must undo it or repeat the request.
+        self.check_first_token(fence, Duration::ZERO).await.map_err(|error| error.with_unknown(true))
+    }
+
+    /// Fails if the first token of an entry, which was created at least `age` ago, may not be above all that
+    /// the name has had. The term then ends by its expiry, or when its attempt is undone.
+    async fn check_first_token(&self, fence: Option<Fence>, age: Duration) -> Result<(), DriverError> {
+        let Some(fence) = fence else { return Ok(()) };
+        let is_timely = self.clock_floor().is_some_and(|now| {
+            Duration::from_millis(now.get().saturating_sub(fence.get())).saturating_sub(age) < TRUST
+        });
+        if is_timely || !self.may_be_forgotten(fence).await? {
+            return Ok(());
+        }
+        let cause = "the lease was created so late that its name may have been used and forgotten meanwhile";
+        Err(DriverError::refused(StoreErrorKind::TimedOut(TRUST)).because(cause))
+    }
+}

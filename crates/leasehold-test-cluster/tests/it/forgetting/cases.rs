@@ -1,0 +1,184 @@
+//! Single histories of a forgotten name, without nodes. Each request comes from a new process.
+
+use super::{
+    TIME, TTL,
+    link::{Link, Server, Tokens},
+};
+use crate::SECOND;
+use leasehold::store::{
+    Acquire, AcquireRequest, Admit, Claim, DriverStore, Fence, FenceChecks, LeaseStore, ResourceName,
+    driver::{Collection, Condition, Driver, Key, Swap},
+    forget,
+    store::ShareMode,
+};
+use leasehold_testkit::{
+    conformance::{lease, won},
+    steps,
+};
+use std::time::Duration;
+use tokio::time::{Instant, sleep, sleep_until};
+
+const BOTH: [Tokens; 2] = [Tokens::Counted, Tokens::FromClock];
+
+fn request(name: &str) -> AcquireRequest {
+    AcquireRequest { ttl: TTL, ..steps::request(name, "a") }
+}
+
+fn shared_request(name: &str) -> AcquireRequest {
+    let request = request(name);
+    AcquireRequest { attempt: request.attempt.into_shared(), ..request }
+}
+
+async fn send(store: &DriverStore<Link>, request: &AcquireRequest) -> Acquire {
+    if request.attempt.is_shared() {
+        store.share(request, ShareMode::JoinOrBegin).await
+    } else {
+        store.acquire(request).await
+    }
+}
+
+async fn hold(store: &DriverStore<Link>, name: &str, time: Option<Duration>) -> Claim {
+    let claim = won(forget::after(time, store.acquire(&request(name))).await).claim;
+    steps::release(store, &claim).await;
+    claim
+}
+
+/// Sends a request that arrives only after its name was used and forgotten. Returns when it has arrived, with its
+/// answer and the last token of the name.
+async fn overtake(server: &Server, late_request: &AcquireRequest) -> (Acquire, Fence) {
+    let late_store = server.connect();
+    late_store.driver().delay(Collection::Lease, 4 * TIME);
+    let others = async {
+        sleep(SECOND).await;
+        let store = server.connect();
+        let mut last = Fence::FIRST;
+        for _ in 0..5 {
+            last = hold(&store, "order", Some(TIME)).await.fence;
+        }
+        sleep(2 * TIME).await;
+        assert_eq!(server.names(Collection::Lease).await, [""; 0]);
+        last
+    };
+    tokio::join!(send(&late_store, late_request), others)
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_token_of_a_request_that_arrives_after_its_name_was_forgotten_goes_to_nobody() {
+    for tokens in BOTH {
+        for late_request in [request("order"), shared_request("order")] {
+            let server = Server::start(tokens).await;
+            let (answer, _) = overtake(&server, &late_request).await;
+            assert!(matches!(answer, Acquire::Unknown(_)), "I2, {tokens:?}: {answer:?}");
+            for request in [late_request, shared_request("order")] {
+                let answer = send(&server.connect(), &request).await;
+                assert!(!matches!(answer, Acquire::Granted(_)), "I2, {tokens:?}: {answer:?}");
+            }
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_term_after_such_a_request_has_a_token_above_the_forgotten_ones() {
+    for tokens in BOTH {
+        let server = Server::start(tokens).await;
+        let (_, last) = overtake(&server, &request("order")).await;
+        sleep(TTL).await;
+        assert!(hold(&server.connect(), "order", None).await.fence > last, "I2, {tokens:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_slow_request_is_granted_if_no_name_with_such_a_token_was_forgotten() {
+    for tokens in BOTH {
+        let store = Server::start(tokens).await.connect();
+        store.driver().delay(Collection::Lease, 4 * TIME);
+        hold(&store, "order", Some(TIME)).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn under_a_stream_of_new_names_each_stays_for_its_time_and_is_gone_after_twice_that() {
+    for tokens in BOTH {
+        let server = Server::start(tokens).await;
+        let store = server.connect();
+        let start = Instant::now();
+        let kept = TIME.as_secs() as u32;
+        for second in 0..10 * kept {
+            sleep_until(start + second * SECOND).await;
+            hold(&store, &format!("order/{second}"), Some(TIME)).await;
+            let count = server.names(Collection::Lease).await.len() as u32;
+            assert!((kept.min(second)..2 * kept).contains(&count), "{tokens:?}: {count} at {second} s");
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn processes_that_die_as_soon_as_they_have_their_lock_remove_the_names_of_earlier_ones() {
+    for tokens in BOTH {
+        let server = Server::start(tokens).await;
+        for number in 0..20 {
+            let store = server.connect();
+            won(forget::after(Some(TIME), store.acquire(&request(&format!("order/{number}")))).await);
+            drop(store);
+            sleep(2 * TIME).await;
+        }
+        assert_eq!(server.names(Collection::Lease).await, ["order/18", "order/19"], "{tokens:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_process_with_a_long_time_does_not_hold_up_the_names_of_one_with_a_short_time() {
+    let server = Server::start(Tokens::Counted).await;
+    let patient = server.connect();
+    let hasty = server.connect();
+    hold(&patient, "day", Some(Duration::from_hours(24))).await;
+    hold(&hasty, "minute", Some(TIME)).await;
+    sleep(2 * TIME).await;
+    assert_eq!(server.names(Collection::Lease).await, ["day"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_marks_of_a_name_go_with_it_and_its_old_tokens_stay_refused() {
+    for tokens in BOTH {
+        let server = Server::start(tokens).await;
+        let store = server.connect();
+        let disk = ResourceName::new("disk").unwrap();
+        let former = hold(&store, "order", Some(TIME)).await;
+        let last = hold(&store, "order", Some(TIME)).await;
+        assert_eq!(store.admit(&disk, &last.name, last.fence).await, Admit::Accepted);
+        sleep(2 * TIME).await;
+        assert_eq!(server.names(Collection::FenceMark).await, ["leasehold"; 2]);
+
+        hold(&store, "order", Some(TIME)).await;
+        let answer = store.admit(&disk, &former.name, former.fence).await;
+        assert!(matches!(answer, Admit::Stale(_)), "I1, {tokens:?}: {answer:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_name_stays_while_one_of_its_gates_is_held() {
+    let server = Server::start(Tokens::Counted).await;
+    let store = server.connect();
+    let claim = hold(&store, "order", Some(TIME)).await;
+    let gate = store.hold_gate(&ResourceName::new("disk").unwrap(), &claim.name, claim.fence).await.unwrap();
+    sleep(4 * TIME).await;
+    assert_eq!(server.names(Collection::Lease).await, ["order"]);
+    gate.open().await;
+    sleep(TIME).await;
+    assert_eq!(server.names(Collection::Lease).await, [""; 0]);
+}
+
+/// Version 0.1.10 keeps the fields that it does not know, and so this record after its own term.
+#[tokio::test(start_paused = true)]
+async fn a_name_stays_if_an_earlier_release_has_held_it_last() {
+    let server = Server::start(Tokens::Counted).await;
+    let store = server.connect();
+    let record = r#"{"fence":2,"forget":{"after_ms":30000,"fence":1,"since":0},"v":1}"#;
+    let write = Swap::put(Key::lease(&lease("old")), Condition::Absent, record, None);
+    store.driver().compare_and_swap(&[write]).await.remove(0).unwrap();
+    for _ in 0..3 {
+        hold(&store, "new", Some(TIME)).await;
+    }
+    sleep(4 * TIME).await;
+    assert_eq!(server.names(Collection::Lease).await, ["old"]);
+}

@@ -1,0 +1,136 @@
+//! One process's link to a store in memory. A write that it delays still arrives after the process has died.
+
+use crate::MS;
+use leasehold::store::{
+    Capabilities, DriverStore, Finding, Reach, TokioClock,
+    driver::{Collection, Driver, DriverError, Found, Key, Listed, Selection, Swap, Swapped},
+    memory::{MemoryDriver, MemorySubscription},
+    sync::lock,
+};
+use std::{
+    collections::VecDeque,
+    sync::{
+        Arc, Mutex,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
+    time::Duration,
+};
+use tokio::time::sleep;
+
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Tokens {
+    Counted,
+    FromClock,
+}
+
+#[derive(Debug, Clone)]
+pub(super) struct Server {
+    memory: MemoryDriver,
+    capabilities: Capabilities,
+}
+
+impl Server {
+    pub(super) async fn start(tokens: Tokens) -> Self {
+        let memory = MemoryDriver::new(Arc::new(TokioClock::new()));
+        let mut capabilities = memory.capabilities().clone();
+        if let Tokens::FromClock = tokens {
+            capabilities.reach = Reach::Network;
+        }
+        // The clock begins at zero, which is no token.
+        sleep(10 * MS).await;
+        Self { memory, capabilities }
+    }
+
+    pub(super) fn connect(&self) -> DriverStore<Link> {
+        DriverStore::on(Link {
+            server: self.clone(),
+            delays: Mutex::default(),
+            is_cut: AtomicBool::new(false),
+        })
+    }
+
+    /// Returns the group of each entry of a collection.
+    pub(super) async fn names(&self, collection: Collection) -> Vec<String> {
+        let entries = self.memory.list(collection, Selection::Prefix("")).await.unwrap();
+        entries.into_iter().map(|(key, _)| key.group.to_string()).collect()
+    }
+}
+
+#[derive(Debug)]
+pub(super) struct Link {
+    server: Server,
+    delays: Mutex<VecDeque<(Collection, Duration)>>,
+    is_cut: AtomicBool,
+}
+
+impl Link {
+    /// Delays the next write to `collection` that has no delay yet.
+    pub(super) fn delay(&self, collection: Collection, by: Duration) {
+        lock(&self.delays).push_back((collection, by));
+    }
+
+    /// From now on, no write leaves the process.
+    pub(super) fn cut(&self) {
+        self.is_cut.store(true, Relaxed);
+    }
+
+    fn take_delay(&self, swaps: &[Swap]) -> Duration {
+        let mut delays = lock(&self.delays);
+        let index = delays.iter().position(|(of, _)| swaps.iter().any(|swap| swap.key.collection == *of));
+        index.and_then(|index| delays.remove(index)).map_or(MS, |(_, delay)| delay)
+    }
+}
+
+impl Driver for Link {
+    type Subscription = MemorySubscription;
+
+    async fn compare_and_swap(&self, swaps: &[Swap]) -> Vec<Result<Swapped, DriverError>> {
+        if self.is_cut.load(Relaxed) {
+            return std::future::pending().await;
+        }
+        let delay = self.take_delay(swaps);
+        let memory = self.server.memory.clone();
+        let swaps = swaps.to_vec();
+        let request = tokio::spawn(async move {
+            sleep(delay).await;
+            memory.compare_and_swap(&swaps).await
+        });
+        match request.await {
+            Ok(answers) => answers,
+            // The run has ended.
+            Err(_) => std::future::pending().await,
+        }
+    }
+
+    fn address(&self) -> &str {
+        self.server.memory.address()
+    }
+
+    fn capabilities(&self) -> &Capabilities {
+        &self.server.capabilities
+    }
+
+    fn time(&self) -> Option<u64> {
+        self.server.memory.time()
+    }
+
+    async fn get(&self, keys: &[Key]) -> Vec<Found> {
+        self.server.memory.get(keys).await
+    }
+
+    async fn attachment(&self, key: &Key) -> Result<Option<Arc<[u8]>>, DriverError> {
+        self.server.memory.attachment(key).await
+    }
+
+    async fn list(&self, collection: Collection, selection: Selection<'_>) -> Result<Listed, DriverError> {
+        self.server.memory.list(collection, selection).await
+    }
+
+    async fn subscribe(&self) -> Result<MemorySubscription, DriverError> {
+        self.server.memory.subscribe().await
+    }
+
+    async fn diagnose(&self) -> Result<Vec<Finding>, DriverError> {
+        self.server.memory.diagnose().await
+    }
+}

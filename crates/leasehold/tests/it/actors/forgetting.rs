@@ -1,0 +1,66 @@
+//! The setting `forget_after`, and the warnings about its absence. The seeds test what is forgotten, and when.
+
+use super::stage::{Lines, MS, SECOND, Stage};
+use leasehold::{ConfigError, HoldError, Node, store::forget::MANY_NAMES};
+use tokio::time::sleep;
+
+const WARNING: &str = "each stays in the store for ever";
+
+async fn has_finding(node: &Node) -> bool {
+    node.store().diagnose().await.unwrap().iter().any(|finding| finding.code == "many-names")
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_time_below_half_a_minute_or_twice_the_ttl_is_refused() {
+    let node = Stage::new().node("a").await;
+    for (ttl, shortest) in [(SECOND, 30 * SECOND), (60 * SECOND, 120 * SECOND)] {
+        let time = shortest.saturating_sub(MS);
+        let expected = ConfigError::ForgetTooSoon { time, min: shortest };
+        let lease = node.lease("l").ttl(ttl).forget_after(time).acquire().await;
+        let place = node.semaphore("s", 2).ttl(ttl).forget_after(time).acquire().await;
+        for refused in [lease, place] {
+            assert!(matches!(refused, Err(HoldError::Config(error)) if error == expected));
+        }
+        node.lease("l").ttl(ttl).forget_after(shortest).acquire().await.unwrap().release().await.unwrap();
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_names_of_every_kind_of_hold_are_forgotten() {
+    let node = Stage::new().node("a").await;
+    let minute = 60 * SECOND;
+    let lease = |name| node.lease(name).forget_after(minute);
+    lease("hold").hold(async |_| ()).await.unwrap();
+    lease("first").and("second").and_shared("third").hold(async |_| ()).await.unwrap();
+    lease("guard").acquire().await.unwrap().release().await.unwrap();
+    lease("shared").shared().hold(async |_| ()).await.unwrap();
+    node.semaphore("pool", 2).forget_after(minute).hold(async |_, _| ()).await.unwrap();
+    // The second caller gets the lease in one request with the release of the first.
+    let queued = || lease("queued").hold(async |_| sleep(SECOND).await);
+    tokio::try_join!(queued(), queued()).unwrap();
+    assert_eq!(node.store().list("").await.unwrap().len(), 8);
+    sleep(2 * minute).await;
+    assert_eq!(node.store().list("").await.unwrap(), []);
+}
+
+#[tokio::test(start_paused = true)]
+#[ignore = "takes long"]
+async fn the_node_warns_once_of_many_names_that_stay_and_the_diagnosis_does_too() {
+    let (lines, _captured) = Lines::capture_from(tracing::Level::WARN);
+    let node = Stage::new().node("a").await;
+    let hold = async |lease: leasehold::Lease| lease.acquire().await.unwrap().release().await.unwrap();
+    for number in 1..MANY_NAMES {
+        hold(node.lease(format!("order/{number}"))).await;
+    }
+    // Neither a name that returns nor one that is forgotten counts.
+    hold(node.lease("order/1")).await;
+    hold(node.lease("cart").forget_after(60 * SECOND)).await;
+    assert_eq!(lines.with(WARNING), [""; 0]);
+    assert!(!has_finding(&node).await);
+
+    for name in ["one more", "and another"] {
+        hold(node.lease(name)).await;
+        assert_eq!(lines.with(WARNING).len(), 1);
+        assert!(has_finding(&node).await);
+    }
+}
