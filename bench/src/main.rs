@@ -13,6 +13,7 @@
 //! | `opened` | transactions of 64 shards on an opened PostgreSQL, 1 ms away, beside unfenced ones |
 //! | `takeover` | how long nobody leads, beside polling and the elections of etcd |
 //! | `holds` | short and contended holds, and semaphores, beside rslock and advisory locks; `round-trips` does so through a relay |
+//! | `forgetting` | holds with `forget_after` on Redis, beside those without; `forgetting-million` in a server that is too small for all names |
 //! | `contention` | up to a hundred nodes that want one name, beside `SET NX`, advisory locks and etcd's lock |
 //! | `overload` | the goodput of callers that keep arriving, beside `SET NX` and advisory locks |
 //! | `services` | calls to the elected actor, and its events; beside bare tonic and Redis |
@@ -54,6 +55,8 @@ mod crowd;
 mod entities;
 mod fenced;
 mod fences;
+#[cfg(feature = "unreleased")]
+mod forgetting;
 mod holds;
 mod idle;
 mod memory;
@@ -157,6 +160,10 @@ fn measure(parts: &[&str]) -> anyhow::Result<Table> {
             #[cfg(feature = "unreleased")]
             "opened" => fences::opened::run(&mut table)?,
             "fences" => fences::run(&mut table)?,
+            #[cfg(feature = "unreleased")]
+            "forgetting" => forgetting::rate(&mut table)?,
+            #[cfg(feature = "unreleased")]
+            "forgetting-million" => forgetting::million(&mut table)?,
             "scale" => scale::run(&mut table, "sqlite", 100_000)?,
             "schedules" => schedules::run(&mut table)?,
             "shards" => shards::run(&mut table)?,

@@ -69,7 +69,7 @@ impl Server {
 }
 
 /// The file `stat` counts in ticks of 10 ms, which is more than one of a hundred backends uses in a run.
-fn cpu_of_tree(process_id: &str) -> Result<Duration> {
+pub(crate) fn cpu_of_tree(process_id: &str) -> Result<Duration> {
     let mut total = Duration::ZERO;
     for thread in fs::read_dir(format!("/proc/{process_id}/task"))? {
         let thread = thread?.path();

@@ -16,14 +16,23 @@ use axum::{
     routing::post,
 };
 use leasehold::{HoldError, LeaseGuard, Node, shutdown::Signals};
-use leasehold_fence::redis::{Database, FencedScript, Opened};
+use leasehold_fence::{
+    ResourceName, Retirement,
+    redis::{Database, FencedScript, Opened, retire},
+};
 use redis::aio::{ConnectionManager, ConnectionManagerConfig};
 use std::time::Duration;
-use tokio::{net::TcpListener, sync::oneshot, time::timeout};
+use tokio::{
+    net::TcpListener,
+    sync::oneshot,
+    time::{sleep, timeout},
+};
 
 /// Writes the balance together with the deposit's receipt. For a week, that shows a repeated deposit as made.
 const SAVE: &str =
     "redis.call('MSET', KEYS[1], ARGV[1], KEYS[2], ARGV[1]); redis.call('EXPIRE', KEYS[2], 604800)";
+/// How long Redis keeps the lock of a wallet that nobody uses, and the mark that refuses its former holders.
+const KEEP: Duration = Duration::from_mins(10);
 
 #[tokio::main]
 async fn main() -> anyhow::Result<()> {
@@ -33,7 +42,9 @@ async fn main() -> anyhow::Result<()> {
     let node = Node::connect(&url).await?;
     let limit = Some(Duration::from_secs(5));
     let config = ConnectionManagerConfig::new().set_connection_timeout(limit).set_response_timeout(limit);
-    let redis = Database::new(redis::Client::open(url)?.get_connection_manager_with_config(config).await?);
+    let connection = redis::Client::open(url)?.get_connection_manager_with_config(config).await?;
+    let redis = Database::new(connection.clone());
+    tokio::spawn(keep_retiring_marks(connection));
 
     let app =
         Router::new().route("/{owner}/{id}", post(deposit)).with_state(Wallets { node: node.clone(), redis });
@@ -50,6 +61,18 @@ async fn main() -> anyhow::Result<()> {
     let served = timeout(Duration::from_secs(20), server).await;
     println!("stopped: {:?}", node.shutdown(Duration::from_secs(5)).await);
     Ok(served.context("requests were still open")???)
+}
+
+/// Replaces the old marks by one floor for all wallets. Every replica may do so, at any time.
+async fn keep_retiring_marks(mut redis: ConnectionManager) -> anyhow::Result<()> {
+    let resource = ResourceName::new("wallets")?;
+    loop {
+        sleep(KEEP).await;
+        if let Err(error) = retire(&mut redis, &resource, &Retirement::of("wallet/")?.older_than(KEEP)).await
+        {
+            eprintln!("the old marks stay for now: {error}");
+        }
+    }
 }
 
 async fn deposit(
@@ -78,7 +101,8 @@ struct OpenWallet {
 
 impl Wallets {
     async fn open(&self, owner: String) -> anyhow::Result<OpenWallet> {
-        let lock = self.node.lease(format!("wallet/{owner}")).wait(Duration::from_secs(5)).acquire().await?;
+        let lease = self.node.lease(format!("wallet/{owner}")).forget_after(KEEP);
+        let lock = lease.wait(Duration::from_secs(5)).acquire().await?;
         // From here on, Redis refuses the write of a former holder that was paused.
         let data = lock.term().open("wallets", self.redis.clone()).await?;
         Ok(OpenWallet { owner, data, lock })

@@ -1,16 +1,36 @@
 //! Servers that cannot or may not: what they refuse, and what they throw away.
 
-use crate::common::{TTL, fresh, keys, lease, open, refused, release, renew, replica, request, win, won};
+use crate::common::{
+    TTL, eventually, fresh, keys, lease, open, refused, release, renew, replica, request, win, won,
+};
 use leasehold_core::{
     Acquire, AcquireRequest, Force, LeaseStore, Note, Predecessor, Release, ReleaseOptions, Renew,
-    StoreErrorKind,
+    StoreErrorKind, forget,
 };
 use leasehold_testkit::redis::{Flavour, Redis, RedisServer};
+use std::time::Duration;
 
 crate::common::on_each_version!(
     at_the_memory_limit_only_new_claims_are_refused,
     a_server_that_takes_no_writes_says_why
 );
+
+#[tokio::test]
+async fn at_the_memory_limit_names_are_still_forgotten() {
+    let server = Redis::new().start().await.unwrap();
+    let store = open(&server.url()).await;
+    let claim = forget::after(Some(Duration::from_millis(1)), win(&store, "order")).await.claim;
+    release(&store, &claim).await;
+    store.sweep_early().await.unwrap();
+    server.cli(&["CONFIG", "SET", "maxmemory", "1"]);
+    eventually("the name goes", async || {
+        store.sweep_early().await.unwrap();
+        store.list("").await.unwrap().is_empty()
+    })
+    .await;
+    let floor = "leasehold:{leasehold}:fence:forgotten-names";
+    assert_eq!(keys(&server), [floor]);
+}
 
 /// B37: every verb at the memory limit.
 async fn at_the_memory_limit_only_new_claims_are_refused(flavour: Flavour) {

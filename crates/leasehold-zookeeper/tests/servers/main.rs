@@ -6,6 +6,7 @@ mod access;
 mod common;
 mod conformance;
 mod outages;
+mod removals;
 mod time;
 
 use leasehold_testkit::{run_cases, zookeeper::ZooKeeper};
@@ -20,6 +21,7 @@ async fn on_a_plain_server_all_cases_hold() {
         access::a_chroot_that_was_removed_is_told(&server),
         access::a_lease_of_somebody_else_hides_no_other(&server),
         time::no_fence_comes_again_after_everything_was_lost(&server),
+        removals::a_write_misses_a_lease_that_was_removed_and_created_again_since_its_read(&server),
         outages::of_one_server(&mut server),
         outages::a_store_goes_on_when_its_server_comes_back_empty(&mut server),
     );

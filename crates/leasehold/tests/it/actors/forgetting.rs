@@ -30,14 +30,14 @@ async fn the_names_of_every_kind_of_hold_are_forgotten() {
     let node = Stage::new().node("a").await;
     let minute = 60 * SECOND;
     let lease = |name| node.lease(name).forget_after(minute);
-    lease("hold").hold(async |_| ()).await.unwrap();
-    lease("first").and("second").and_shared("third").hold(async |_| ()).await.unwrap();
+    let _ = lease("hold").hold(async |_| ()).await.unwrap();
+    let _ = lease("first").and("second").and_shared("third").hold(async |_| ()).await.unwrap();
     lease("guard").acquire().await.unwrap().release().await.unwrap();
-    lease("shared").shared().hold(async |_| ()).await.unwrap();
-    node.semaphore("pool", 2).forget_after(minute).hold(async |_, _| ()).await.unwrap();
+    let _ = lease("shared").shared().hold(async |_| ()).await.unwrap();
+    let _ = node.semaphore("pool", 2).forget_after(minute).hold(async |_, _| ()).await.unwrap();
     // The second caller gets the lease in one request with the release of the first.
     let queued = || lease("queued").hold(async |_| sleep(SECOND).await);
-    tokio::try_join!(queued(), queued()).unwrap();
+    let _ = tokio::try_join!(queued(), queued()).unwrap();
     assert_eq!(node.store().list("").await.unwrap().len(), 8);
     sleep(2 * minute).await;
     assert_eq!(node.store().list("").await.unwrap(), []);
@@ -45,7 +45,7 @@ async fn the_names_of_every_kind_of_hold_are_forgotten() {
 
 #[tokio::test(start_paused = true)]
 #[ignore = "takes long"]
-async fn the_node_warns_once_of_many_names_that_stay_and_the_diagnosis_does_too() {
+async fn extended_the_node_warns_once_of_many_names_that_stay_and_the_diagnosis_does_too() {
     let (lines, _captured) = Lines::capture_from(tracing::Level::WARN);
     let node = Stage::new().node("a").await;
     let hold = async |lease: leasehold::Lease| lease.acquire().await.unwrap().release().await.unwrap();
