@@ -14,6 +14,7 @@
 //! | `takeover` | how long nobody leads, beside polling and the elections of etcd |
 //! | `holds` | short and contended holds, and semaphores, beside rslock and advisory locks; `round-trips` does so through a relay |
 //! | `holds/cost` | the client's processor time for a hold, beside rslock, and the memory of a held lease |
+//! | `forgetting` | holds with `forget_after` on Redis, beside those without; `forgetting-million` in a server that is too small for all names |
 //! | `contention` | up to a hundred nodes that want one name, beside `SET NX`, advisory locks and etcd's lock |
 //! | `overload` | the goodput of callers that keep arriving, beside `SET NX` and advisory locks |
 //! | `services` | calls to the elected actor, and its events; beside bare tonic and Redis |
@@ -55,6 +56,8 @@ mod crowd;
 mod entities;
 mod fenced;
 mod fences;
+#[cfg(feature = "unreleased")]
+mod forgetting;
 mod holds;
 mod idle;
 mod memory;
@@ -159,6 +162,10 @@ fn measure(parts: &[&str]) -> anyhow::Result<Table> {
             #[cfg(feature = "unreleased")]
             "opened" => fences::opened::run(&mut table)?,
             "fences" => fences::run(&mut table)?,
+            #[cfg(feature = "unreleased")]
+            "forgetting" => forgetting::rate(&mut table)?,
+            #[cfg(feature = "unreleased")]
+            "forgetting-million" => forgetting::million(&mut table)?,
             "scale" => scale::run(&mut table, "sqlite", 100_000)?,
             "schedules" => schedules::run(&mut table)?,
             "shards" => shards::run(&mut table)?,
