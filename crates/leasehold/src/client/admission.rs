@@ -155,7 +155,7 @@ impl Admission {
     }
 
     /// Returns how much time a request must have left to be worth sending.
-    pub(super) fn time_for_answer(&self) -> Duration {
+    pub(super) fn least_useful_time(&self) -> Duration {
         lock(&self.state).limit.expected_latency() * 5 / 4
     }
 

@@ -222,7 +222,7 @@ impl StoreHandle {
         let waited = started_at.elapsed().min(max_wait);
         let time_left = within - waited;
         match permit {
-            Ok(permit) if time_left >= max_wait.min(self.admission.time_for_answer()) => {
+            Ok(permit) if time_left >= max_wait.min(self.admission.least_useful_time()) => {
                 Ok((permit, time_left))
             }
             // The request was never sent, so it is known to have had no effect.
