@@ -85,7 +85,7 @@ pub(crate) fn million(table: &mut Table) -> Result<()> {
         for number in 0..2_000 {
             server.cli(&["SET", &format!("session:{number}"), "ada", "EX", "3600"]);
         }
-        let room = room_for(ORDERS / 5, &server, &node).await?;
+        let room = info(&server, "used_memory")? + bytes_per_name().await? * (ORDERS / 5);
         server.cli(&["CONFIG", "SET", "maxmemory", &room.to_string()]);
 
         let started_at = Instant::now();
@@ -125,20 +125,23 @@ async fn keep_pace(node: Node, caller: u32) -> Result<()> {
     let mut next = Instant::now() + interval * caller / CALLERS;
     for number in (caller..ORDERS).step_by(CALLERS as usize) {
         sleep_until(next).await;
-        lock_order(&node, SAMPLE + number, Some(TIME)).await?;
+        lock_order(&node, number, Some(TIME)).await?;
         next = (next + interval).max(Instant::now());
     }
     Ok(())
 }
 
-/// Returns the memory that the server needs with so many names.
-async fn room_for(names: u32, server: &RedisServer, node: &Node) -> Result<u32> {
-    lock_order(node, 0, Some(TIME)).await?;
-    let before = info(server, "used_memory")?;
+/// Returns the memory that one name takes. It is measured on a server of its own, where no name goes meanwhile.
+async fn bytes_per_name() -> Result<u32> {
+    let server = Redis::new().start().await?;
+    let node = Node::connect(&server.url()).await?;
+    let time = Some(Duration::from_hours(1));
+    lock_order(&node, 0, time).await?;
+    let before = info(&server, "used_memory")?;
     for number in 1..SAMPLE {
-        lock_order(node, number, Some(TIME)).await?;
+        lock_order(&node, number, time).await?;
     }
-    Ok(before + (info(server, "used_memory")? - before) / SAMPLE * names)
+    Ok((info(&server, "used_memory")? - before) / SAMPLE)
 }
 
 fn info(server: &RedisServer, field: &str) -> Result<u32> {

@@ -42,12 +42,22 @@ pub(super) struct Floor {
     pub(super) floor: Option<Fence>,
     /// No lease with a higher token has been forgotten. It is `floor` as of the start of the latest sweep.
     pub(super) forgotten: Option<Fence>,
+    /// How many sweeps have begun since one was complete.
+    #[serde(default)]
+    pub(super) unfinished: u32,
+    /// The shortest time between sweeps, in seconds, if the store has many leases that stay.
+    #[serde(default)]
+    pub(super) pause_s: u64,
 }
 
 impl Floor {
     /// Returns the key of the entry. It is among the marks, which every driver keeps for ever.
     pub(super) fn key() -> Key {
         Key::new(Collection::FenceMark, "leasehold", "forgotten-names")
+    }
+
+    pub(super) const fn pause(&self) -> Duration {
+        Duration::from_secs(self.pause_s)
     }
 
     pub(super) fn to_text(&self) -> String {

@@ -753,7 +753,7 @@ impl LeaseStore for ErasedStore {
 
     fn sweep_early(&self) -> BoxFuture<'_, Result<(), StoreError>> {
         Box::pin(async move {
-            let result = sweep::sweep(&self.shared, Duration::ZERO, Duration::ZERO).await;
+            let result = sweep::sweep(&self.shared, Duration::ZERO, Duration::ZERO, true).await;
             result.map(drop).map_err(|error| self.shared.error(error, Verb::Prune, None))
         })
     }

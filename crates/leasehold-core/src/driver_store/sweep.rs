@@ -36,6 +36,10 @@ const ROUNDING: Duration = Duration::from_secs(2);
 /// The pause before the turn is read again, beyond its remaining time. It keeps a late expiry from being
 /// polled in a tight loop.
 const EXPIRY_LAG: Duration = Duration::from_millis(250);
+/// Sweeps pause for so many times as long as they take to read the leases that stay.
+const PAUSE_FACTOR: u32 = 10;
+/// The first write of a long sweep's end may find that the turn has expired.
+const FINISH_ATTEMPTS: usize = 2;
 
 /// The task that sweeps for this process. The first request that asks for forgetting starts it.
 pub(super) struct Sweeper {
@@ -87,7 +91,8 @@ async fn run(shared: Arc<Shared>, mut interval_rx: watch::Receiver<Duration>, sw
     let mut has_warned = false;
     loop {
         let interval = *interval_rx.borrow_and_update();
-        let result = sweep(&shared, interval, NOTICE + shared.driver.max_skew()).await;
+        let is_first = swept_tx.is_some();
+        let result = sweep(&shared, interval, NOTICE + shared.driver.max_skew(), is_first).await;
         drop(swept_tx.take());
         if let Err(error) = &result
             && !has_warned
@@ -103,11 +108,12 @@ async fn run(shared: Arc<Shared>, mut interval_rx: watch::Receiver<Duration>, sw
 }
 
 /// Sweeps once, unless the turn is taken. Returns the time until the next turn. Tokens that follow the clock
-/// are spared for `min_token_age`.
+/// are spared for `min_token_age`. The first sweep of a process `is_first`, and likely to be cut short.
 pub(super) async fn sweep(
     shared: &Shared,
     interval: Duration,
     min_token_age: Duration,
+    is_first: bool,
 ) -> Result<Duration, DriverError> {
     let capabilities = shared.driver.capabilities();
     let interval = interval.max(capabilities.min_ttl).min(capabilities.max_ttl);
@@ -115,11 +121,17 @@ pub(super) async fn sweep(
     let mut floor = shared.parse_floor(entry.as_ref())?;
     let time_left =
         entry.as_ref().filter(|entry| entry.liveness.is_live()).map(|entry| entry.liveness.left());
+    // Newcomers find an expired turn sooner than a process that waits for it, and may never finish a sweep.
+    let takes_over = !is_first && floor.unfinished > 1;
     match time_left {
-        Some(time_left) if time_left <= interval + ROUNDING => return Ok(time_left),
+        Some(_) if takes_over => floor.unfinished = 0,
+        Some(time_left) if time_left <= interval.max(floor.pause()) + ROUNDING => return Ok(time_left),
         // A process with a longer time has set the ttl, so the write below only shortens it.
         Some(_) => {}
-        None => floor.forgotten = floor.floor,
+        None => {
+            floor.forgotten = floor.floor;
+            floor.unfinished = floor.unfinished.saturating_add(1);
+        }
     }
 
     let mut sweep = Sweep {
@@ -133,10 +145,10 @@ pub(super) async fn sweep(
         marks: None,
         failure: None,
     };
-    if sweep.write_floor().await? && time_left.is_none() {
+    if sweep.write_floor().await? && (time_left.is_none() || takes_over) {
         sweep.run().await?;
     }
-    Ok(interval.saturating_sub(sweep.written_at.elapsed()))
+    Ok(sweep.ttl().saturating_sub(sweep.written_at.elapsed()))
 }
 
 /// The state of one sweep.
@@ -160,16 +172,21 @@ impl Sweep<'_> {
     async fn run(&mut self) -> Result<(), DriverError> {
         let shared = self.shared;
         let mut pages = shared.driver.pages(Collection::Lease, "");
+        let started_at = Instant::now();
         let mut has_removed = false;
+        let mut listed = 0;
+        let mut lasting = 0;
         while let Some(page) = pages.try_next().await? {
+            listed += page.len();
+            let values = page.iter().filter_map(|(_, entry)| Some(&entry.as_ref().ok()?.value));
+            lasting += values.filter(|value| !Lease::mentions_forgetting(value)).count();
             let (swaps, highest) = self.decide(page);
             // Each page raises the floor, so that a sweep that is cut short still prepares the next one.
-            if highest > self.floor.floor || self.written_at.elapsed() > self.interval / 2 {
-                self.raise_floor(highest).await?;
-            }
+            self.raise_floor(highest).await?;
             has_removed |= !swaps.is_empty();
             for batch in swaps.chunks(BATCH) {
                 self.apply(batch).await?;
+                self.raise_floor(None).await?;
             }
             // A store in memory answers at once, and renewals may share this thread.
             tokio::task::yield_now().await;
@@ -180,7 +197,28 @@ impl Sweep<'_> {
                 shared.list_groups(collection, &[]).await?;
             }
         }
+        self.finish(started_at.elapsed().mul_f64(lasting as f64 / listed.max(1) as f64)).await?;
         self.failure.take().map_or(Ok(()), Err)
+    }
+
+    /// Records that the sweep is complete. It has spent `wasted` on leases that stay.
+    async fn finish(&mut self, wasted: Duration) -> Result<(), DriverError> {
+        // The pause at most doubles, so that one sweep that has stalled does not stop the others for long.
+        let max_pause = self.floor.pause().max(NOTICE).saturating_mul(2);
+        let pause = (wasted * PAUSE_FACTOR).min(max_pause).min(self.shared.driver.capabilities().max_ttl);
+        for _ in 0..FINISH_ATTEMPTS {
+            self.floor.unfinished = 0;
+            self.floor.pause_s = if pause > NOTICE { pause.as_secs() } else { 0 };
+            if self.write_floor().await? {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the time from a write of the floor to the next turn.
+    fn ttl(&self) -> Duration {
+        self.interval.max(self.floor.pause())
     }
 
     /// Returns the changes for a page of leases, and the highest token that a later sweep may have to forget.
@@ -217,8 +255,11 @@ impl Sweep<'_> {
         (swaps, highest)
     }
 
-    /// Raises the floor to at least `fence`. Each write restarts its ttl, which also keeps the turn.
+    /// Raises the floor to at least `fence`. Also writes it to keep the turn, if half its ttl has passed.
     async fn raise_floor(&mut self, fence: Option<Fence>) -> Result<(), DriverError> {
+        if fence <= self.floor.floor && self.written_at.elapsed() < self.ttl() / 2 {
+            return Ok(());
+        }
         loop {
             self.floor.floor = self.floor.floor.max(fence);
             if self.write_floor().await? || self.floor.floor >= fence {
@@ -229,8 +270,7 @@ impl Sweep<'_> {
 
     /// Writes the floor, and returns `true`. If it has changed, takes the stored one, and returns `false`.
     async fn write_floor(&mut self) -> Result<bool, DriverError> {
-        let write =
-            Swap::put(Floor::key(), self.condition.clone(), self.floor.to_text(), Some(self.interval));
+        let write = Swap::put(Floor::key(), self.condition.clone(), self.floor.to_text(), Some(self.ttl()));
         self.written_at = Instant::now();
         let answer = self.shared.swap(write).await?;
         self.shared.no_floor.clear();
@@ -259,15 +299,26 @@ impl Sweep<'_> {
         }
         self.marks = Some(marks);
 
-        // A gate that is held counts as present, and keeps its mark and its lease.
-        let gate_removal = |mark: &Swap| {
-            Swap::delete(Key { collection: Collection::Gate, ..mark.key.clone() }, Condition::Absent)
-        };
-        let mut in_use = self.send(mark_removals.iter().map(gate_removal).collect()).await;
+        let mut in_use = self.names_with_gates(&mark_removals).await;
         mark_removals.retain(|swap| !in_use.contains(&swap.key.group));
         in_use.extend(self.send(mark_removals).await);
         self.send(swaps.iter().filter(|swap| !in_use.contains(&swap.key.group)).cloned().collect()).await;
         Ok(())
+    }
+
+    /// Returns the leases of those marks whose gate is held, or cannot be read. They keep their marks.
+    async fn names_with_gates(&self, marks: &[Swap]) -> Vec<Arc<str>> {
+        if marks.is_empty() {
+            return Vec::new();
+        }
+        let gate_key = |mark: &Swap| Key { collection: Collection::Gate, ..mark.key.clone() };
+        let keys: Vec<_> = marks.iter().map(gate_key).collect();
+        let gates = self.shared.driver.get(&keys).await;
+        keys.into_iter()
+            .zip(gates)
+            .filter(|(_, gate)| !matches!(gate, Ok(None)))
+            .map(|(key, _)| key.group)
+            .collect()
     }
 
     /// Sends swaps, and returns the groups of those that were not applied.

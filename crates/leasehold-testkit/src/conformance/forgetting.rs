@@ -5,8 +5,7 @@
 use super::subject::{Subject, resource};
 use crate::fixtures::won;
 use leasehold_core::{
-    AcquireRequest, Admit, Claim, Note, Predecessor, ReleaseOptions, Retry, StoreErrorKind, forget,
-    store::ShareMode,
+    AcquireRequest, Admit, Claim, Note, Predecessor, ReleaseOptions, StoreErrorKind, forget, store::ShareMode,
 };
 use std::time::Duration;
 
@@ -50,10 +49,7 @@ pub(super) async fn rule_02_forgotten_names_go_and_return_with_higher_fences(s: 
 
     s.outlive(s.short_ttl).await;
     let names = loop {
-        // The turn has the shortest ttl here, and a server may give up a write that takes longer than that.
-        if let Err(error) = s.other.sweep_early().await {
-            assert_eq!(error.retry(), Retry::Soon, "{error}");
-        }
+        s.other.sweep_early().await.expect("a sweep");
         let records = s.other.list("").await.expect("list");
         let names: Vec<_> = records.into_iter().map(|record| record.expect("sound").name).collect();
         if last_claims.iter().all(|claim| !names.contains(&claim.name)) {

@@ -4,7 +4,7 @@ use super::{
     TIME, TTL,
     link::{Link, Server, Tokens},
 };
-use crate::SECOND;
+use crate::{MS, SECOND};
 use leasehold::store::{
     Acquire, AcquireRequest, Admit, Claim, DriverStore, Fence, FenceChecks, LeaseStore, ResourceName,
     driver::{Collection, Condition, Driver, Key, Swap},
@@ -15,7 +15,7 @@ use leasehold_testkit::{
     conformance::{lease, won},
     steps,
 };
-use std::time::Duration;
+use std::{sync::atomic::Ordering::Relaxed, time::Duration};
 use tokio::time::{Instant, sleep, sleep_until};
 
 const BOTH: [Tokens; 2] = [Tokens::Counted, Tokens::FromClock];
@@ -124,6 +124,36 @@ async fn processes_that_die_as_soon_as_they_have_their_lock_remove_the_names_of_
         }
         assert_eq!(server.names(Collection::Lease).await, ["order/18", "order/19"], "{tokens:?}");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_lasting_process_sweeps_although_short_lived_ones_get_each_turn() {
+    let mut server = Server::start(Tokens::Counted).await;
+    server.listing_time = 2 * SECOND;
+    let lasting = server.connect();
+    hold(&lasting, "order", Some(TIME)).await;
+    for number in 0..2_000 {
+        let store = server.connect();
+        tokio::spawn(async move { hold(&store, &format!("short/{number}"), Some(TIME)).await });
+        sleep(100 * MS).await;
+    }
+    assert!(!server.names(Collection::Lease).await.contains(&"order".to_owned()));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_fleet_spends_a_tenth_of_the_time_on_listing_leases_that_stay() {
+    let mut server = Server::start(Tokens::Counted).await;
+    server.listing_time = 10 * SECOND;
+    let fleet = [(); 5].map(|()| server.connect());
+    for number in 0..100 {
+        hold(&fleet[0], &format!("lasting/{number}"), None).await;
+    }
+    for store in &fleet {
+        hold(store, "order", Some(TIME)).await;
+    }
+    sleep(1_000 * SECOND).await;
+    assert!((5..=12).contains(&server.listings.load(Relaxed)), "{:?}", server.listings);
+    assert_eq!(server.names(Collection::Lease).await.len(), 100);
 }
 
 #[tokio::test(start_paused = true)]

@@ -11,7 +11,7 @@ use std::{
     collections::VecDeque,
     sync::{
         Arc, Mutex,
-        atomic::{AtomicBool, Ordering::Relaxed},
+        atomic::{AtomicBool, AtomicU32, Ordering::Relaxed},
     },
     time::Duration,
 };
@@ -27,6 +27,10 @@ pub(super) enum Tokens {
 pub(super) struct Server {
     memory: MemoryDriver,
     capabilities: Capabilities,
+    /// How long a listing of all leases takes.
+    pub(super) listing_time: Duration,
+    /// How many such listings have begun.
+    pub(super) listings: Arc<AtomicU32>,
 }
 
 impl Server {
@@ -38,7 +42,7 @@ impl Server {
         }
         // The clock begins at zero, which is no token.
         sleep(10 * MS).await;
-        Self { memory, capabilities }
+        Self { memory, capabilities, listing_time: Duration::ZERO, listings: Arc::default() }
     }
 
     pub(super) fn connect(&self) -> DriverStore<Link> {
@@ -123,6 +127,10 @@ impl Driver for Link {
     }
 
     async fn list(&self, collection: Collection, selection: Selection<'_>) -> Result<Listed, DriverError> {
+        if collection == Collection::Lease && !self.server.listing_time.is_zero() {
+            self.server.listings.fetch_add(1, Relaxed);
+            sleep(self.server.listing_time).await;
+        }
         self.server.memory.list(collection, selection).await
     }
 
