@@ -214,10 +214,10 @@ impl Actor for StoreClient {
             StoreClientMsg::Release(request) => in_flight.release(request),
             StoreClientMsg::Outranked { lease, replica } => in_flight.on_outranked(lease, replica),
             StoreClientMsg::Inspect { name, within, done } => {
-                in_flight.inspect(name, within, Class::Ongoing, done)
+                in_flight.inspect(name, within, Class::Ongoing, done);
             }
             StoreClientMsg::InspectForQueue { name, done } => {
-                in_flight.inspect(name, READ_WITHIN, Class::Hold, done)
+                in_flight.inspect(name, READ_WITHIN, Class::Hold, done);
             }
             StoreClientMsg::InspectAnew { name, done } => in_flight.inspect_anew(name, done),
             StoreClientMsg::Inspected { name, answer } => in_flight.on_inspected(&name, &answer),
