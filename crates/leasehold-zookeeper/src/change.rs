@@ -6,7 +6,7 @@
 //! conflict.
 //!
 //! The versions of a node begin again when it is removed and created anew, as with a forgotten name that
-//! returns. So a write of a lease or a mark also checks a node that each removal writes.
+//! returns. So each change of a lease or a mark also checks a node that each removal writes.
 
 use crate::{
     entry::{StoredEntry, encode_ttl},
@@ -72,11 +72,6 @@ fn removes_nodes(swap: &Swap) -> bool {
     swap.write == Write::Delete && swap.key.collection != Collection::Gate
 }
 
-/// Returns the path of the node whose version a swap must check, because removals write it.
-pub(crate) fn removals_to_check(swap: &Swap) -> Option<String> {
-    if swap.write == Write::Extend { None } else { nodes::removals(&swap.key) }
-}
-
 /// Checks that the entry was not removed since it was read. A removal also records itself.
 fn add_removal_check(
     writer: &mut MultiWriter<'_>,
@@ -84,7 +79,7 @@ fn add_removal_check(
     stored: &StoredEntry,
     options: &CreateOptions<'_>,
 ) -> Result<(), Error> {
-    let Some(path) = removals_to_check(swap) else { return Ok(()) };
+    let Some(path) = nodes::removals(&swap.key) else { return Ok(()) };
     match (stored.removals, &swap.write) {
         (Some(version), Write::Delete) => writer.add_set_data(&path, &[], Some(version)),
         (Some(version), _) => writer.add_check_version(&path, version),

@@ -319,7 +319,7 @@ impl Driver for ZooKeeperDriver {
 
         let keys: Vec<_> = swaps.iter().map(|swap| &swap.key).collect();
         let needs_all_nodes =
-            |swap: &Swap| swap.attachment != Attachment::Keep || change::removals_to_check(swap).is_some();
+            |swap: &Swap| swap.attachment != Attachment::Keep || nodes::removals(&swap.key).is_some();
         let scope = if swaps.iter().any(needs_all_nodes) { ReadScope::ForWrite } else { ReadScope::Entry };
         let reads = self.read(&keys, scope).await;
         let requests: Vec<_> = swaps.iter().zip(reads).map(|(swap, read)| self.swap(swap, read)).collect();

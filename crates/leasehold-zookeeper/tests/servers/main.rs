@@ -22,6 +22,7 @@ async fn on_a_plain_server_all_cases_hold() {
         access::a_lease_of_somebody_else_hides_no_other(&server),
         time::no_fence_comes_again_after_everything_was_lost(&server),
         removals::a_write_misses_a_lease_that_was_removed_and_created_again_since_its_read(&server),
+        removals::a_renewal_misses_a_lease_that_was_removed_and_created_again_since_its_read(&server),
         outages::of_one_server(&mut server),
         outages::a_store_goes_on_when_its_server_comes_back_empty(&mut server),
     );
