@@ -433,6 +433,10 @@ impl<D: Documents> Driver for ObservedDriver<D> {
     }
 
     fn pages<'a>(&'a self, collection: Collection, prefix: &'a str) -> Pages<'a> {
+        // Each sweep for names to forget observes all that are held then, and never sees most of them again.
+        if self.time().is_some() {
+            self.shared.observations.forget_long_expired();
+        }
         let observe = |(key, document): (Key, Result<Document, DriverError>)| {
             let entry = document.map(|document| self.shared.observe(&key, document).entry);
             (key, entry)

@@ -12,6 +12,9 @@ use std::{
     time::Duration,
 };
 
+/// How long an observation is kept after its expiry, beyond twice the skew.
+const KEPT_AFTER_EXPIRY: Duration = Duration::from_mins(1);
+
 /// The latest revision that this process has seen of each document with a ttl.
 #[derive(Debug)]
 pub(super) struct Observations {
@@ -144,6 +147,14 @@ impl Observations {
         for key in &removed_keys {
             by_key.remove(key);
         }
+    }
+
+    /// Forgets the documents that expired long ago, because other processes may have removed them. If one is
+    /// seen again unchanged, the store's clock shows at once that it has expired.
+    pub(super) fn forget_long_expired(&self) {
+        let now = self.clock.now();
+        let kept_for = self.skew.saturating_mul(2).saturating_add(KEPT_AFTER_EXPIRY);
+        lock(&self.by_key).retain(|_, observation| now.since(observation.expires_at) <= kept_for);
     }
 
     pub(super) fn forget(&self, key: &Key) {
