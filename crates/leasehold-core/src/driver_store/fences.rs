@@ -6,11 +6,12 @@
 
 use super::{
     ErasedStore, Shared,
+    cache::Snapshot,
     gate::{self, CloseError, IfHeld, Mode},
 };
 use crate::{
     Admit, BoxFuture, Fence, FenceChecks, GateGuard, LeaseName, ResourceName, Stale, StoreErrorKind, Verb,
-    driver::{Collection, Condition, DriverError, Entry, Key, Selection, Swap, Swapped},
+    driver::{Collection, Condition, DriverError, Entry, Key, Liveness, Selection, Swap, Swapped},
 };
 use std::sync::Arc;
 
@@ -70,7 +71,8 @@ impl Shared {
     /// grows, so the check stays valid.
     ///
     /// The marks of a forgotten lease are gone. So a token that is as old as those is stale as soon as the
-    /// lease has issued a higher one.
+    /// lease has issued a higher one. An expired entry that a late request may have created proves no more
+    /// than a missing one.
     async fn read_mark(
         &self,
         request: &FenceRequest<'_>,
@@ -83,7 +85,7 @@ impl Shared {
 
         // An accepted fencing token was also issued, even if the store has lost the lease since.
         let accepted = self.accepted_fence(mark.as_ref(), mark_key)?;
-        let lease = self.parse_lease(lease_key, lease_entry.as_ref())?.lease;
+        let Snapshot { lease, liveness, .. } = self.parse_lease(lease_key, lease_entry.as_ref())?;
         let fence = request.fence;
         let never_issued = |highest| {
             StoreErrorKind::NeverIssued { fence, highest, resource: request.resource.clone() }.into()
@@ -93,9 +95,10 @@ impl Shared {
             return Err(never_issued(highest));
         }
 
-        let is_past = lease.fence.is_none_or(|issued| issued > fence);
+        let later_fence = lease.fence.filter(|issued| *issued > fence);
+        let is_past = later_fence.is_some() || (lease.is_young() && liveness == Liveness::Expired);
         if is_past && accepted <= Some(fence) && self.may_be_forgotten(fence).await? {
-            let Some(highest) = lease.fence else { return Err(never_issued(None)) };
+            let Some(highest) = later_fence else { return Err(never_issued(None)) };
             return Ok(Err(Stale { presented: fence, highest }.logged(request.resource)));
         }
         if lease.forget_after().is_some() {

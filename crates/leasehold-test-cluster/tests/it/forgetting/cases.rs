@@ -29,6 +29,10 @@ fn shared_request(name: &str) -> AcquireRequest {
     AcquireRequest { attempt: request.attempt.into_shared(), ..request }
 }
 
+fn disk() -> ResourceName {
+    ResourceName::new("disk").unwrap()
+}
+
 async fn send(store: &DriverStore<Link>, request: &AcquireRequest) -> Acquire {
     if request.attempt.is_shared() {
         store.share(request, ShareMode::JoinOrBegin).await
@@ -55,6 +59,7 @@ async fn overtake(server: &Server, late_request: &AcquireRequest) -> (Acquire, F
         for _ in 0..5 {
             last = hold(&store, "order", Some(TIME)).await.fence;
         }
+        assert_eq!(store.admit(&disk(), &lease("order"), last).await, Admit::Accepted);
         sleep(2 * TIME).await;
         assert_eq!(server.names(Collection::Lease).await, [""; 0]);
         last
@@ -85,6 +90,16 @@ async fn the_term_after_such_a_request_has_a_token_above_the_forgotten_ones() {
         sleep(TTL).await;
         assert!(hold(&server.connect(), "order", None).await.fence > last, "I2, {tokens:?}");
     }
+}
+
+/// The late request has counted from the same floor as the first term, and so has its token.
+#[tokio::test(start_paused = true)]
+async fn the_entry_that_such_a_request_leaves_does_not_vouch_for_an_old_token() {
+    let server = Server::start(Tokens::Counted).await;
+    let (_, last) = overtake(&server, &request("order")).await;
+    sleep(TTL).await;
+    let answer = server.connect().admit(&disk(), &lease("order"), Fence::FIRST).await;
+    assert!(matches!(answer, Admit::Refused(_)), "I1: {answer:?} after {last}");
 }
 
 #[tokio::test(start_paused = true)]
@@ -142,15 +157,14 @@ async fn the_marks_of_a_name_go_with_it_and_its_old_tokens_stay_refused() {
     for tokens in BOTH {
         let server = Server::start(tokens).await;
         let store = server.connect();
-        let disk = ResourceName::new("disk").unwrap();
         let former = hold(&store, "order", Some(TIME)).await;
         let last = hold(&store, "order", Some(TIME)).await;
-        assert_eq!(store.admit(&disk, &last.name, last.fence).await, Admit::Accepted);
+        assert_eq!(store.admit(&disk(), &last.name, last.fence).await, Admit::Accepted);
         sleep(2 * TIME).await;
         assert_eq!(server.names(Collection::FenceMark).await, ["leasehold"; 2]);
 
         hold(&store, "order", Some(TIME)).await;
-        let answer = store.admit(&disk, &former.name, former.fence).await;
+        let answer = store.admit(&disk(), &former.name, former.fence).await;
         assert!(matches!(answer, Admit::Stale(_)), "I1, {tokens:?}: {answer:?}");
     }
 }
@@ -160,7 +174,7 @@ async fn a_name_stays_while_one_of_its_gates_is_held() {
     let server = Server::start(Tokens::Counted).await;
     let store = server.connect();
     let claim = hold(&store, "order", Some(TIME)).await;
-    let gate = store.hold_gate(&ResourceName::new("disk").unwrap(), &claim.name, claim.fence).await.unwrap();
+    let gate = store.hold_gate(&disk(), &claim.name, claim.fence).await.unwrap();
     sleep(4 * TIME).await;
     assert_eq!(server.names(Collection::Lease).await, ["order"]);
     gate.open().await;
