@@ -91,6 +91,15 @@ fn successors_that_withdraw() {
     holds(Bounds::two("two, successors", 2, &[Kind::Successor]));
 }
 
+/// With two mishaps, the request also comes twice.
+#[test]
+#[ignore = "takes long"]
+fn successors_that_ask_to_withdraw() {
+    holds(Bounds { ticks: 5, ..Bounds::two("two, withdrawals", 2, &[Kind::Withdrawal]) });
+    let leaving = Bounds::two("two, leave, withdrawal", 1, &[Kind::Withdrawal]);
+    holds(Bounds { otherwise: Otherwise::Leave, ticks: 5, ..leaving });
+}
+
 #[test]
 #[ignore = "takes long"]
 fn an_early_second_ask() {

@@ -2,6 +2,7 @@
 
 use super::{
     bounds::{Bounds, Kind, Mutation},
+    driver::ask_to_withdraw,
     rules,
     store::Store,
     world::{Replica, Sent, Worker, World},
@@ -35,6 +36,7 @@ pub(super) enum Act {
     Lose(usize),
     FailToWarmUp(usize),
     Withdraw(usize),
+    AskToWithdraw(usize),
     EndByItself(usize),
     RefuseRelease(usize),
     LoseReleaseAnswer(usize),
@@ -81,7 +83,7 @@ impl Model for Bounds {
             match replica {
                 Replica::Gone => {}
                 Replica::Down => acts.push(Act::Restart(r)),
-                Replica::Candidate { warming, .. } => {
+                Replica::Candidate { successor, warming } => {
                     acts.push(Act::See(r));
                     let successors_only = self.mutation != Mutation::NoSuccessorCheck;
                     if world.store.counter < self.terms && world.store.grants(r, successors_only) {
@@ -94,6 +96,9 @@ impl Model for Bounds {
                     if may(Kind::Successor) {
                         acts.push(Act::Withdraw(r));
                         acts.extend(warming.map(|_| Act::FailToWarmUp(r)));
+                    }
+                    if may(Kind::Withdrawal) && successor.readiness() == Some(successor::Readiness::Ready) {
+                        acts.push(Act::AskToWithdraw(r));
                     }
                 }
                 Replica::Leader(leader) => {
@@ -210,6 +215,7 @@ impl Bounds {
                 }
             }
             Act::Withdraw(r) => self.successor(world, r, successor::Event::Unwilling { why: "no".into() }),
+            Act::AskToWithdraw(r) => ask_to_withdraw(world, r),
             Act::EndByItself(r) => self.join(world, r),
             Act::ClaimToBeJoined(r) => {
                 self.ended(world, r);

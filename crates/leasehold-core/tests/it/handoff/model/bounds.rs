@@ -38,6 +38,8 @@ pub(super) enum Kind {
     HandoffMessage,
     /// A warm-up fails, or a candidate withdraws.
     Successor,
+    /// A ready successor asks its leader to let it go.
+    Withdrawal,
     /// It is asked again, to leave.
     Ask,
 }

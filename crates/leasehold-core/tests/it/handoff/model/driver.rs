@@ -10,7 +10,7 @@ use crate::{
 };
 use leasehold_core::{
     LeaseState,
-    handoff::{Ending, HandoffId, HandoffMessage, Otherwise, Vacated, successor, wire},
+    handoff::{Ending, HandoffId, HandoffMessage, MessageKind, Otherwise, Vacated, successor, wire},
     term_end::{self, Event, Phase},
 };
 use std::time::Duration;
@@ -62,7 +62,15 @@ impl Bounds {
         match action {
             Action::ReadCandidates => self.leader(world, replica, Event::Candidates(Some(line))),
             Action::ReadRecord => self.leader(world, replica, Event::Observed(holder)),
-            Action::Send { to, message } => send(world, replica, index(&to), &message),
+            Action::Send { to, message } => {
+                let to = index(&to);
+                let is_reserved = leader.releasing == Some(Some(to))
+                    || world.store.reserved.is_some_and(|(successor, _)| successor == to);
+                if message.kind == MessageKind::Abort && is_reserved {
+                    world.broken = Some("let go");
+                }
+                send(world, replica, to, &message);
+            }
             Action::Quiesce { .. } if matches!(leader.worker, Worker::Works | Worker::Resumes) => {
                 leader.worker = Worker::Quiesces;
             }
@@ -121,8 +129,7 @@ impl Bounds {
 
     pub(super) fn deliver(&self, world: &mut World, sent: &Sent) {
         let (from, to) = (id(sent.from), sent.to);
-        let mut message =
-            wire::encode(&handoff::message(0, 1, leasehold_core::handoff::MessageKind::Abort), &from);
+        let mut message = wire::encode(&handoff::message(0, 1, MessageKind::Abort), &from);
         (message.kind, message.body) = (sent.kind.as_str().into(), sent.body.as_slice().into());
         let message = wire::decode(&message).expect("our own message");
         match &world.replicas[to] {
@@ -131,6 +138,15 @@ impl Bounds {
                 self.successor(world, to, successor::Event::Message { from, message });
             }
             Replica::Down | Replica::Gone => {}
+        }
+    }
+}
+
+pub(super) fn ask_to_withdraw(world: &mut World, replica: usize) {
+    let Replica::Candidate { successor, .. } = &world.replicas[replica] else { return };
+    for action in successor.ask_to_withdraw(world.moment(), "it stops".into()) {
+        if let successor::Action::Send { to, message } = action {
+            send(world, replica, index(&to), &message);
         }
     }
 }

@@ -26,6 +26,9 @@ pub(super) fn all() -> Vec<Property<Bounds>> {
         Property::always("I8: only the successor is granted in its window", |_, world: &World| {
             world.broken != Some("successor")
         }),
+        Property::always("I8: no successor is let go once the release names it", |_, world: &World| {
+            world.broken != Some("let go")
+        }),
         Property::always("I8: a handoff ends in its time", |bounds: &Bounds, world: &World| {
             let longest = u64::try_from(bounds.plan.longest(bounds.within).as_millis()).expect("short");
             leaders(world)
