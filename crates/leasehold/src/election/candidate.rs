@@ -244,7 +244,7 @@ impl Candidate {
         let done =
             self.mailbox.reply(|answer: Option<_>| answer.map_or(CampaignMsg::Wake, CampaignMsg::Answered));
         let mut request = self.acquisition.request(is_new_attempt, floor, AcquireMode::Plain, done);
-        if let StoreClientMsg::Acquire { call, .. } = &mut request {
+        if is_new_attempt && let StoreClientMsg::Acquire { call, .. } = &mut request {
             call.within = call.within.min(self.acquire_timeout());
         }
 
@@ -259,11 +259,11 @@ impl Candidate {
         }
     }
 
-    /// Returns after how long an unanswered acquire request is repeated. One that an outage has swallowed
-    /// keeps the lease vacant until then.
+    /// Returns after how long the first request of an attempt is repeated. One that an outage has swallowed
+    /// keeps the lease vacant until then. A store with a timeout of its own notices a dead connection by itself.
     ///
-    /// A grant that takes over half of the ttl leaves no time for an equally slow renewal, so waiting longer
-    /// gains nothing. A store with a timeout of its own notices a dead connection by itself.
+    /// A repetition gets all the time for which a grant could be trusted. Otherwise a slow store would grant
+    /// the lease again and again to a candidate that never hears of it.
     fn acquire_timeout(&self) -> Duration {
         let Acquisition { ctx, options, .. } = &self.acquisition;
         (options.timing.ttl() / 2).max(READ_WITHIN).max(ctx.store.time_limit())

@@ -7,7 +7,7 @@ use leasehold::{
     BoxError, Election, ElectionBuilder, Happening, Node, Notice, Stopped, Term, Tree, WorkEnd, Worker,
     handoff::Ending,
 };
-use leasehold_core::StoreErrorKind;
+use leasehold_core::{StoreErrorKind, Verb};
 use leasehold_testkit::Fault;
 use ractor::{Actor, ActorRef};
 use std::{
@@ -244,6 +244,21 @@ async fn a_standby_acquires_from_a_store_that_needs_most_of_half_a_ttl() {
         faults.everything(&Fault::Slow(latency));
         vacate.await;
         assert_eq!(standby.next_start().await.0, latency.as_secs());
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_candidate_acquires_although_each_grant_takes_over_half_a_ttl() {
+    for fault in [Fault::Late(6 * SECOND), Fault::Slow(6 * SECOND)] {
+        let stage = Stage::new();
+        let vacate = leader(&stage).await;
+        let (node, faults, _) = stage.apart("a").await;
+        let election = node.election("l").lead(obeys).await.unwrap();
+        sleep(SECOND).await;
+        faults.always(Verb::Acquire, fault.clone());
+        vacate.await;
+        sleep(2 * TTL).await;
+        assert!(matches!(*election.position().borrow(), leasehold::Position::Leading(_)), "{fault:?}");
     }
 }
 
