@@ -447,8 +447,8 @@ impl Term {
     /// Passes what this term inherited on to the next term. Call this if the work could not begin.
     ///
     /// The next term then gets the same [note](Self::inherited) and the same [outcome of the previous
-    /// work](Predecessor::work) as this one. Without this call, both reach only one term. If this term leaves
-    /// its own note, that note replaces the inherited one.
+    /// work](Predecessor::work) as this one, and the same answer from [`Predecessor::has_stopped`]. Without this
+    /// call, they reach only one term. If this term leaves its own note, that note replaces the inherited one.
     ///
     /// If the work holds several leases, the call applies to all of them.
     pub fn pass_on(&self) {

@@ -4,7 +4,7 @@ use crate::{
     cart,
     cluster::{Cluster, SECOND, items, network, on_both},
 };
-use leasehold::{BoxError, Node};
+use leasehold::{BoxError, Node, shards::Layout};
 use leasehold_entity::{
     Entity, Run, Storage, Task, Turn,
     extension::admin::{Action, Admin, Selection},
@@ -19,6 +19,7 @@ use std::time::Duration;
 
 on_both!(
     a_new_alarm_does_not_inherit_the_crashes_of_the_one_that_it_has_replaced,
+    a_term_without_work_does_not_hide_a_crash_from_the_search_for_suspects,
     #[ignore = "takes long"]
     a_message_a_timer_a_task_and_an_alarm_that_end_their_process_become_dead_letters
 );
@@ -146,6 +147,28 @@ async fn a_message_a_timer_a_task_and_an_alarm_that_end_their_process_become_dea
     let _mended = start(&[(IS_MENDED, "")]);
     admin.act(&all, Action::Revive, 9).await.unwrap();
     cluster.until(states, "alarm|3\nmessage|3\nother|4\ntask|3\ntimer|3").await;
+}
+
+async fn a_term_without_work_does_not_hide_a_crash_from_the_search_for_suspects(cluster: Cluster) {
+    let url = cluster.url();
+    leasehold::migrate(&url).await.unwrap();
+    cluster.storage().await;
+    let start = || Process::spawn(Process::role(ROLE).env(DATABASE, &url)).unwrap();
+    let (mut first, admin) = (start(), Admin::open(&url, false).await.unwrap());
+    cluster.until("SELECT count(*) FROM @assignment", "1").await;
+    admin.send("fragile", "key", "\"Crash\"").await.unwrap();
+    assert_eq!(first.wait().await.code(), Some(70));
+
+    let node = Node::builder(leasehold::connect(&url).await.unwrap()).replica("b").start().await.unwrap();
+    let lease = Layout::new("fragile", 1).unwrap().lease(0);
+    let unused = node.lease(lease.as_str()).wait(30 * SECOND).acquire().await.unwrap();
+    unused.term().pass_on();
+    unused.release().await.unwrap();
+
+    // The very first term of a shard may have left a mark.
+    cluster.sql("DELETE FROM @suspect");
+    assert_eq!(start().wait().await.code(), Some(70));
+    assert_eq!(cluster.sql("SELECT count(*) FROM @suspect"), "1");
 }
 
 async fn a_new_alarm_does_not_inherit_the_crashes_of_the_one_that_it_has_replaced(cluster: Cluster) {
