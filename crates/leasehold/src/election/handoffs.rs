@@ -92,7 +92,7 @@ impl ElectionState {
         false
     }
 
-    /// Hands over to a candidate that is warm, if the worker still waits for its own warm-up.
+    /// Hands over to a candidate that is warm, if the worker still waits for its own warm-up, or that has timed out.
     fn on_warm_candidate(&self, candidate: ReplicaId) {
         if self.succession.warmer.as_ref().is_some_and(|warmer| warmer.on_warm_candidate()) {
             let ask = Ask {

@@ -345,6 +345,9 @@ impl Succession {
     fn send(&mut self, to: ReplicaId, mut message: HandoffMessage) {
         match &message.kind {
             MessageKind::Ready => self.emit(message.handoff, Step::WarmedUp),
+            // If nobody is ready in time, a leaver picks a candidate that has reported. One that stays silent
+            // can still win by becoming ready.
+            MessageKind::WarmingUp if self.warmer.as_deref().is_some_and(Warmer::may_hang) => return,
             MessageKind::Decline { why } | MessageKind::NotStarted { why, .. } => {
                 let why = why.clone();
                 self.emit(message.handoff, |from| Step::Declining(from, why));

@@ -8,7 +8,10 @@
 use crate::{context::Context, observe::measurement::Measurement};
 use leasehold_core::{LeaseName, sync::spawn_on};
 use std::{
-    sync::{Arc, Weak},
+    sync::{
+        Arc, Weak,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
     time::Duration,
 };
 use tokio::{
@@ -26,6 +29,8 @@ pub(crate) struct WarmUpPool {
     permits: Arc<Semaphore>,
     /// How long a warm-up may take, an unused result is kept, and a new replica stays unready.
     pub(crate) time_limit: Duration,
+    /// Whether a warm-up has timed out, and none has succeeded since.
+    may_hang: Arc<AtomicBool>,
     unready: Weak<oneshot::Sender<()>>,
     first_warm_ups: FirstWarmUps,
 }
@@ -71,6 +76,7 @@ impl WarmUpPool {
         let pool = Self {
             permits: Arc::new(Semaphore::new(MAX_CONCURRENT)),
             time_limit,
+            may_hang: Arc::default(),
             unready: Arc::downgrade(&guard_tx),
             first_warm_ups: FirstWarmUps { pending: Some(pending_rx) },
         };
@@ -80,6 +86,14 @@ impl WarmUpPool {
     /// Waits until another warm-up may start. Keep the permit for as long as it runs.
     pub(super) async fn acquire(self) -> OwnedSemaphorePermit {
         self.permits.acquire_owned().await.expect("the semaphore is never closed")
+    }
+
+    pub(super) fn may_hang(&self) -> bool {
+        self.may_hang.load(Relaxed)
+    }
+
+    pub(super) fn set_may_hang(&self, may_hang: bool) {
+        self.may_hang.store(may_hang, Relaxed);
     }
 
     /// Returns another guard, unless the replica has already warmed up.

@@ -12,6 +12,7 @@
 //! `keep_warm`, a *standby*, which is a candidate that waits for the lease, also warms up in advance, once it
 //! has a permit from the pool. The worker of a term that begins without a result *waits* for the warm-up
 //! instead of starting cold, and the other candidates are [asked](warmth_query) meanwhile whether one is warm.
+//! They are also asked in a term that starts cold after a timeout, because its worker's own load may hang too.
 //!
 //! A warm-up that fails or is discarded returns to `Cold`. If the election is a *shard*, one of a *group* of
 //! elections, the group chooses the standby and sets the [`StandbyMode`].
@@ -109,8 +110,6 @@ struct WaitingTerm {
     output_tx: oneshot::Sender<WarmUpOutput>,
     /// Tells the worker that it need not start, because a warm candidate takes over.
     has_warm_successor: Arc<AtomicBool>,
-    /// The task that queries the other candidates.
-    queries: Option<AbortOnDrop>,
 }
 
 /// The gauges in which an election is counted.
@@ -151,6 +150,8 @@ pub(super) struct Warmer {
     leader_fence: Option<Fence>,
     state: State,
     waiting_term: Option<WaitingTerm>,
+    /// The task that queries the other candidates, while the current term should go to one that is warm.
+    queries: Option<AbortOnDrop>,
     /// Identifies the latest warm-up, so that a late result of a cancelled one can be ignored.
     run_id: u64,
     proposal: Option<Proposal>,
@@ -187,6 +188,7 @@ impl Warmer {
             leader_fence: None,
             state: State::Cold,
             waiting_term: None,
+            queries: None,
             run_id: 0,
             proposal: None,
             has_failed: false,
@@ -199,6 +201,17 @@ impl Warmer {
 
     pub(super) const fn is_warm(&self) -> bool {
         matches!(self.state, State::Warm(_))
+    }
+
+    /// Returns whether a warm-up of this election or its group has timed out, and none has succeeded since.
+    pub(super) fn may_hang(&self) -> bool {
+        self.pool.as_ref().is_some_and(WarmUpPool::may_hang)
+    }
+
+    fn set_may_hang(&self, may_hang: bool) {
+        if let Some(pool) = &self.pool {
+            pool.set_may_hang(may_hang);
+        }
     }
 
     /// Returns whether this replica has a result, or runs a warm-up that is worth finishing.
@@ -323,6 +336,9 @@ impl Warmer {
         };
         if matches!(warmth, Warmth::Cold) {
             self.discard();
+            if self.timeouts > 0 {
+                self.start_queries();
+            }
         }
         self.stand_down();
         warmth
@@ -332,8 +348,7 @@ impl Warmer {
     fn add_waiting_term(&mut self) -> PendingWarmUp {
         let (output_tx, output_rx) = oneshot::channel();
         let has_warm_successor = Arc::<AtomicBool>::default();
-        self.waiting_term =
-            Some(WaitingTerm { output_tx, has_warm_successor: has_warm_successor.clone(), queries: None });
+        self.waiting_term = Some(WaitingTerm { output_tx, has_warm_successor: has_warm_successor.clone() });
         let mailbox = self.mailbox.clone();
         let on_wait = Callback::new(move |()| mailbox.call(WarmerMsg::WorkerWaits));
         PendingWarmUp { output_rx, on_wait, has_warm_successor }
@@ -342,18 +357,24 @@ impl Warmer {
     /// Starts the queries, and a warm-up unless one runs. That is not done when the term begins, because a
     /// group must first store that the shard may crash this process.
     fn on_worker_waits(&mut self) {
-        let Some(term) = &mut self.waiting_term else { return };
-        let queries = warmth_query::repeat(self.ctx.clone(), self.name.clone());
-        term.queries = Some(spawn_on(&self.ctx.internal_runtime, queries).into());
+        if self.waiting_term.is_none() {
+            return;
+        }
+        self.start_queries();
         if !matches!(self.state, State::Running(_)) {
             self.start(self.ctx.traces.standby_warm_up(&self.name, &self.ctx.replica), None);
         }
     }
 
+    fn start_queries(&mut self) {
+        let queries = warmth_query::repeat(self.ctx.clone(), self.name.clone());
+        self.queries = Some(spawn_on(&self.ctx.internal_runtime, queries).into());
+    }
+
     /// Records that another candidate is warm. Returns whether it should take over, because this replica's
-    /// worker still waits.
+    /// worker still waits, or has started cold after a timeout.
     pub(super) fn on_warm_candidate(&self) -> bool {
-        let Some(term) = &self.waiting_term else { return false };
+        let Some(term) = &self.waiting_term else { return self.queries.is_some() };
         term.has_warm_successor.store(true, Relaxed);
         true
     }
@@ -361,6 +382,7 @@ impl Warmer {
     /// Detaches a running warm-up from the ending term, so that its result is kept for the next one.
     pub(super) fn on_term_ending(&mut self) {
         self.waiting_term = None;
+        self.queries = None;
     }
 
     /// Returns the timeout of the current or next warm-up. Without `keep_warm`, none is needed, because the
@@ -428,6 +450,8 @@ impl Warmer {
         run.span.end("warm", None);
         self.retry_backoff.reset();
         self.timeouts = 0;
+        self.queries = None;
+        self.set_may_hang(false);
         let unused_output = match self.waiting_term.take() {
             Some(term) => term.output_tx.send(output).err(),
             None => Some(output),
@@ -436,12 +460,15 @@ impl Warmer {
     }
 
     /// Records the failure, and doubles the timeout if the warm-up has reached it. A worker that waits
-    /// starts cold.
+    /// starts cold. After a timeout, its term's queries go on.
     fn on_failure(&mut self, run: Run, why: &Arc<str>) {
         run.span.end("unfit", Some(&Failure::new("unfit", why)));
         self.waiting_term = None;
         if run.started_at.elapsed() >= self.time_limit() {
             self.timeouts += 1;
+            self.set_may_hang(true);
+        } else {
+            self.queries = None;
         }
         // Log the failure only outside of a handoff, which reports it by itself.
         if self.proposal.is_none() {

@@ -1,4 +1,4 @@
-//! Finds a warm candidate for a leader whose worker waits for its own warm-up.
+//! Finds a warm candidate for a leader whose worker waits for its own warm-up, or has started cold after it timed out.
 //!
 //! Nobody knows who is warm when a lease becomes vacant, so a cold candidate may win. It then sends a *query*
 //! to each candidate in the *roster*, the store's list of them. A candidate sends a *reply* as soon as it is

@@ -108,6 +108,36 @@ async fn a_leaver_finds_a_third_member_if_the_loads_of_two_hang() {
     assert!(feeds.take_totals().await.unserved < SECOND);
 }
 
+/// No load fits into the leaver's search, so it must choose among members that are not ready.
+#[tokio::test(start_paused = true)]
+#[ignore = "takes long"]
+async fn a_leaver_passes_over_members_whose_loads_have_timed_out() {
+    let mut feeds = Feeds::start(2, GROUP).await;
+    for id in ["n0", "n1", "n2"] {
+        feeds.add(id, Release { load: None, ..GROUP }).await;
+    }
+    sleep(610 * SECOND).await;
+    feeds.stop("r0", Duration::ZERO, STOP_WITHIN).await.unwrap();
+    assert!(feeds.until_served().await <= 20 * SECOND);
+}
+
+/// The first warm-up times out before the term, or while the worker waits for it.
+#[tokio::test(start_paused = true)]
+#[ignore = "takes long"]
+async fn a_term_that_starts_cold_after_a_timeout_goes_to_a_replica_that_has_a_copy() {
+    for release in [Release { shards: Some(2), ..GROUP }, ELECTION] {
+        for (before, after) in [(610, 5), (5, 610)] {
+            let mut feeds = Feeds::start(1, release).await;
+            feeds.add("hung", Release { load: None, ..release }).await;
+            sleep(before * SECOND).await;
+            feeds.crash("r0").await;
+            sleep(after * SECOND).await;
+            feeds.add("healthy", release).await;
+            feeds.take_totals().await;
+        }
+    }
+}
+
 #[tokio::test(start_paused = true)]
 async fn the_loads_that_a_leaver_has_started_on_further_members_end_with_its_search() {
     let mut feeds = Feeds::start(1, GROUP).await;
