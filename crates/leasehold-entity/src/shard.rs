@@ -158,8 +158,9 @@ impl Shard {
 
     /// Returns the work that may have crashed a process. It is loaded on first use, and cached for the term.
     pub(crate) async fn suspects(&self) -> &Suspects {
-        let follows_crash =
-            !matches!(self.owner.term.predecessor().end_reason(), EndReason::Released | EndReason::HandedOff);
+        let predecessor = self.owner.term.predecessor();
+        // A store that knows of no predecessor may have lost its data.
+        let follows_crash = predecessor.end_reason() == EndReason::None || !predecessor.has_stopped();
         self.suspects
             .get_or_init(|| self.kind.probation.snapshot(&self.kind.backend, &self.kind.name, follows_crash))
             .await
@@ -179,7 +180,8 @@ impl Shard {
             self.outlet.promise();
             // Without a handoff from the previous term, commits may have been lost between the two terms.
             // Tell subscribers now that events may be missing.
-            if !matches!(self.owner.term.predecessor().end_reason(), EndReason::None | EndReason::HandedOff) {
+            let predecessor = self.owner.term.predecessor();
+            if predecessor.end_reason() == EndReason::Released || !predecessor.has_stopped() {
                 self.outlet.publish_gap();
             }
         }
