@@ -172,6 +172,22 @@ async fn a_fleet_spends_a_tenth_of_the_time_on_listing_leases_that_stay() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn one_sweep_that_has_stalled_does_not_hold_up_the_later_ones() {
+    let mut server = Server::start(Tokens::Counted).await;
+    let sound = server.connect();
+    hold(&sound, "lasting", None).await;
+    server.listing_time = 20 * TIME;
+    let stalled = server.connect();
+    hold(&stalled, "first", Some(TIME)).await;
+    sleep(server.listing_time).await;
+    drop(stalled);
+
+    hold(&sound, "second", Some(TIME)).await;
+    sleep(3 * TIME).await;
+    assert_eq!(server.names(Collection::Lease).await, ["lasting"]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_process_with_a_long_time_does_not_hold_up_the_names_of_one_with_a_short_time() {
     let server = Server::start(Tokens::Counted).await;
     let patient = server.connect();
