@@ -180,8 +180,8 @@ impl Acquisition {
         self.step(Event::Answered { sent, answer })
     }
 
-    /// Builds the message that carries out [`Action::Acquire`]. The request counts against the node's
-    /// admission limit from now on.
+    /// Builds the message that carries out [`Action::Acquire`]. The request of a hold counts against the
+    /// node's admission limit from now on.
     ///
     /// Unless `is_fresh`, the previous attempt id is reused, so that the store recognizes the repetition. The
     /// fencing token of a grant will exceed `floor`. An election ignores `mode`.
@@ -214,7 +214,8 @@ impl Acquisition {
             crash_witness: self.options.crash_witness,
             trace,
         };
-        let unsent = self.ctx.store.admission().count_unsent();
+        // An election's request takes no room from holds, and may be held back for long.
+        let unsent = self.campaign_trace.is_none().then(|| self.ctx.store.admission().count_unsent());
         let forget_after = self.options.forget_after;
         let call = AcquireCall { request, mode, within: self.options.timing.trust(), forget_after };
         let has_failed = matches!(self.campaign.obstacle(), Some(Obstacle::Store(_) | Obstacle::Late { .. }));

@@ -57,8 +57,8 @@ pub(crate) enum StoreClientMsg {
     /// Acquire a lease. The answer is `None` only for [`AcquireMode::IfNew`].
     Acquire {
         call: AcquireCall,
-        /// Counts the request against the node's limit while it is in the mailbox.
-        unsent: UnsentRequest,
+        /// Counts a hold's request against the node's limit while it is in the mailbox.
+        unsent: Option<UnsentRequest>,
         /// Whether an earlier request of this attempt may have been granted.
         is_repeat: bool,
         /// Whether the caller's previous request has failed.

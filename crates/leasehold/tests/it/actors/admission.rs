@@ -2,7 +2,11 @@
 
 use super::stage::{MS, SECOND, Stage, leads, name_of, obeys};
 use futures_util::{FutureExt, future::join_all};
-use leasehold::{HoldError, Node, Stopped, store::Verb};
+use leasehold::{
+    HoldError, Node, Stopped,
+    extension::{Health, Unfit},
+    store::Verb,
+};
 use leasehold_testkit::{Fault, steps::ok};
 use std::{
     pin::pin,
@@ -11,6 +15,7 @@ use std::{
 };
 use tokio::{
     runtime::Handle,
+    sync::watch,
     task::JoinHandle,
     time::{Instant, sleep, timeout},
 };
@@ -129,6 +134,23 @@ async fn slow_work_is_watched_but_a_slow_release_is_not() {
     assert_eq!(stage.faults.count(Verb::Watch), 0);
     let _ = node.lease("c").hold(|_| sleep(SECOND)).await.unwrap();
     assert_eq!(stage.faults.count(Verb::Watch), 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn elections_that_give_others_a_head_start_do_not_delay_holds() {
+    let node = Stage::new().node("a").await;
+    let (_unfit_tx, unfit_rx) = watch::channel(Some(Unfit { why: "expired".into(), is_certain: true }));
+    let health = Health::new(unfit_rx, |_| Box::pin(async { Ok(()) }));
+    let mut elections = Vec::new();
+    for number in 0..SMALL_CROWD {
+        elections.push(node.election(format!("e{number}")).health(health.clone()).lead(obeys).await.unwrap());
+    }
+    sleep(MS).await;
+    let start = Instant::now();
+    for number in 0..SMALL_CROWD {
+        call(&node, format!("order/{number}"), SECOND).await.unwrap().unwrap();
+    }
+    assert!(start.elapsed() < 100 * MS, "I21: {:?}", start.elapsed());
 }
 
 /// The holds within a hold are not held up before their request, but that can still wait.
