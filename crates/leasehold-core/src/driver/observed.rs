@@ -115,9 +115,12 @@ enum Guess {
 impl<D: Documents> Shared<D> {
     /// Records that a document was seen, and derives its entry. A live message is also cached.
     fn observe(&self, key: &Key, document: Document) -> DocumentEntry {
-        let liveness = self
-            .observations
-            .liveness(key, &document, self.documents.time(), || self.documents.renewed(&document));
+        let time = self.documents.time();
+        let liveness = self.observations.liveness(key, &document, time, || self.documents.renewed(&document));
+        // With a name for each order, sweeps and refused callers never see most documents again.
+        if time.is_some() {
+            self.observations.forget_long_expired();
+        }
         // A message never changes, so caching it saves a read when it is removed.
         if key.collection == Collection::Message && liveness.is_live() {
             self.observations.cache_document(key, document.clone());
@@ -433,10 +436,6 @@ impl<D: Documents> Driver for ObservedDriver<D> {
     }
 
     fn pages<'a>(&'a self, collection: Collection, prefix: &'a str) -> Pages<'a> {
-        // Each sweep for names to forget observes all that are held then, and never sees most of them again.
-        if self.time().is_some() {
-            self.shared.observations.forget_long_expired();
-        }
         let observe = |(key, document): (Key, Result<Document, DriverError>)| {
             let entry = document.map(|document| self.shared.observe(&key, document).entry);
             (key, entry)

@@ -234,21 +234,22 @@ mod time {
         assert!(won(ask(&command, "b").await).claim.fence > claim.fence, "I2");
     }
 
-    /// Sweeps for names to forget would otherwise fill the memory with each lease that they have seen held.
+    /// Sweeps and refused callers would otherwise fill the memory with each lease that they have seen held.
     #[tokio::test]
-    async fn whoever_keeps_listing_forgets_a_lease_that_others_have_removed() {
+    async fn whoever_keeps_reading_forgets_a_lease_that_others_have_removed() {
         let (clock, shelf, holder) = scene();
         let name = won(ask(&holder, "a").await).claim.name;
         clock.advance(TTL);
-        let sweeper = shelf.visitor(&clock);
-        assert_eq!(sweeper.list("").await.unwrap().len(), 1);
+        let rival = shelf.visitor(&clock);
+        assert!(matches!(ask(&rival, "b").await, Acquire::Held(_)));
         // This shows that the process remembers the lease.
-        assert!(sweeper.is_overdue(&name).await);
+        assert!(rival.is_overdue(&name).await);
 
         shelf.documents.lock().unwrap().clear();
         clock.advance(Duration::from_mins(5));
-        assert!(sweeper.list("").await.unwrap().is_empty());
-        assert!(!sweeper.is_overdue(&name).await);
+        won(holder.acquire(&request("other", "a")).await);
+        assert!(matches!(rival.acquire(&request("other", "b")).await, Acquire::Held(_)));
+        assert!(!rival.is_overdue(&name).await);
     }
 
     /// Each host of the service may have its own clock, and report the time by it.

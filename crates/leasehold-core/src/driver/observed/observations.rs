@@ -12,7 +12,8 @@ use std::{
     time::Duration,
 };
 
-/// How long an observation is kept after its expiry, beyond twice the skew.
+/// How long an observation is kept after its expiry, beyond twice the skew. Older ones are looked for once in
+/// that time.
 const KEPT_AFTER_EXPIRY: Duration = Duration::from_mins(1);
 
 /// The latest revision that this process has seen of each document with a ttl.
@@ -25,6 +26,8 @@ pub(super) struct Observations {
     by_key: Mutex<BTreeMap<Key, Observation>>,
     /// The last result of [`Self::next_position`].
     last_position: AtomicU64,
+    /// When [`Self::forget_long_expired`] has last gone through the observations.
+    cleaned_at: Mutex<Moment>,
 }
 
 #[derive(Debug)]
@@ -40,7 +43,8 @@ struct Observation {
 
 impl Observations {
     pub(super) fn new(clock: Arc<dyn Clock>, skew: Duration) -> Self {
-        Self { clock, skew, by_key: Mutex::default(), last_position: AtomicU64::new(0) }
+        let cleaned_at = Mutex::new(clock.now());
+        Self { clock, skew, by_key: Mutex::default(), last_position: AtomicU64::new(0), cleaned_at }
     }
 
     /// Records the revision of a document that was just read, and returns its remaining time by the local
@@ -153,6 +157,11 @@ impl Observations {
     /// seen again unchanged, the store's clock shows at once that it has expired.
     pub(super) fn forget_long_expired(&self) {
         let now = self.clock.now();
+        let mut cleaned_at = lock(&self.cleaned_at);
+        if now.since(*cleaned_at) < KEPT_AFTER_EXPIRY {
+            return;
+        }
+        *cleaned_at = now;
         let kept_for = self.skew.saturating_mul(2).saturating_add(KEPT_AFTER_EXPIRY);
         lock(&self.by_key).retain(|_, observation| now.since(observation.expires_at) <= kept_for);
     }
