@@ -170,7 +170,7 @@ impl Acquisition {
             trace.on_event(now, &event);
         }
         let actions = self.campaign.step(now, event);
-        self.ctx.floors.raise(&self.options.name, self.campaign.floor());
+        self.ctx.floors.on_request(&self.options.name, self.campaign.floor(), self.options.forget_after);
         actions
     }
 

@@ -9,7 +9,7 @@ use super::{
 use crate::{client::admission::Class, observe::telemetry, support::seed};
 use leasehold_core::{
     Acquire, AcquireRequest, AttemptId, Claim, Fence, LeaseName, LeaseRecord, LeaseState, Release,
-    ReleaseOptions, ReplicaId, Retry, StoreError, TraceContext, Verb, backoff::Backoff,
+    ReleaseOptions, ReplicaId, Retry, StoreError, TraceContext, Verb, backoff::Backoff, forget,
 };
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
@@ -45,7 +45,8 @@ pub(super) async fn raise_counter(shared: &Shared, name: LeaseName, replica: Rep
         let request =
             AcquireRequest { name, replica, attempt, ttl, floor: request_floor, crash_witness: false, trace };
         let Ok((permit, within)) = store.permit(Class::Ongoing, Verb::Acquire, ttl).await else { return };
-        match store.acquire(&request, within, permit).await {
+        let forget_after = shared.floors.forget_after(&request.name);
+        match forget::after(forget_after, store.acquire(&request, within, permit)).await {
             Acquire::Granted(granted) => undo_grant(shared, &granted.claim, ttl).await,
             Acquire::Unknown(_) => shared.clean_up(Leftover::unknown_attempt(request.name, attempt, ttl)),
             Acquire::Held(_) | Acquire::Refused(_) => {}

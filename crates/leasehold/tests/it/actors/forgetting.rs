@@ -1,7 +1,8 @@
 //! The setting `forget_after`, and the warnings about its absence. The seeds test what is forgotten, and when.
 
 use super::stage::{Lines, MS, SECOND, Stage};
-use leasehold::{ConfigError, HoldError, Node, store::forget::MANY_NAMES};
+use leasehold::{ConfigError, HoldError, Node, Stale, store::forget::MANY_NAMES};
+use leasehold_testkit::steps::ok;
 use tokio::time::sleep;
 
 const WARNING: &str = "each stays in the store for ever";
@@ -39,6 +40,24 @@ async fn the_names_of_every_kind_of_hold_are_forgotten() {
     let queued = || lease("queued").hold(async |_| sleep(SECOND).await);
     let _ = tokio::try_join!(queued(), queued()).unwrap();
     assert_eq!(node.store().list("").await.unwrap().len(), 8);
+    sleep(2 * minute).await;
+    assert_eq!(node.store().list("").await.unwrap(), []);
+}
+
+/// The refusal makes the node raise the counter, by a term of its own.
+#[tokio::test(start_paused = true)]
+async fn a_name_is_forgotten_again_after_a_resource_has_refused_one_of_its_old_tokens() {
+    let node = Stage::new().node("a").await;
+    let minute = 60 * SECOND;
+    let mut terms = Vec::new();
+    for _ in 0..2 {
+        let hold = node.lease("order").forget_after(minute).hold(async |term| ok(term));
+        terms.push(hold.await.unwrap().output);
+    }
+    sleep(2 * minute).await;
+    terms[0].outranked(Stale { presented: terms[0].fence(), highest: terms[1].fence() });
+    sleep(SECOND).await;
+    assert_eq!(node.store().list("").await.unwrap().len(), 1);
     sleep(2 * minute).await;
     assert_eq!(node.store().list("").await.unwrap(), []);
 }
