@@ -643,6 +643,7 @@ impl Lease {
             priority: self.options.priority,
             timing: settings.timing,
             crash_witness: self.options.crash_witness,
+            forget_after: self.options.forget_after,
             progress_timeout,
             wait: self.wait.limit(),
         };

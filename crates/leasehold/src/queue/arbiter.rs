@@ -149,6 +149,8 @@ struct Waiter {
     timing: Timing,
     /// Whether the caller wants a *crash witness*, by which the store learns at once that its process ended.
     crash_witness: bool,
+    /// How long the store keeps the lease after the caller's term, if not for ever.
+    forget_after: Option<Duration>,
     /// The longest time for which the waiter leaves a free place to others.
     max_yield_time: Duration,
     /// When the waiter entered the queue.
@@ -254,7 +256,7 @@ impl Arbiter {
     /// Adds a waiter, and returns its key. `id` is that of the waiter's roster entry, if it gets one of its
     /// own. The first waiter of an empty queue discards what was known about other nodes.
     pub(super) fn join(&mut self, now: Moment, id: AttemptId, demand: Demand) -> Key {
-        let Demand { access, priority, timing, crash_witness, .. } = demand;
+        let Demand { access, priority, timing, crash_witness, forget_after, .. } = demand;
         if access.is_shared() {
             self.novelty = Novelty::Known;
         }
@@ -276,6 +278,7 @@ impl Arbiter {
                 access,
                 timing,
                 crash_witness,
+                forget_after,
                 turn: None,
                 may_join: false,
                 max_yield_time: demand.max_yield_time(),
@@ -597,7 +600,8 @@ impl Arbiter {
         let is_compatible = heir.access == Access::Exclusive
             && next.priority() == key.priority()
             && heir.timing == leaver.timing
-            && heir.crash_witness == leaver.crash_witness;
+            && heir.crash_witness == leaver.crash_witness
+            && heir.forget_after == leaver.forget_after;
         (is_compatible && (was_previous_abandoned || self.should_move_up())).then_some(next)
     }
 

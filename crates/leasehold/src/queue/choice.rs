@@ -66,6 +66,8 @@ pub(crate) struct Demand {
     pub(crate) timing: Timing,
     /// Whether the store should end the lease as soon as this process dies.
     pub(crate) crash_witness: bool,
+    /// How long the store keeps the lease after its use, if not for ever.
+    pub(crate) forget_after: Option<Duration>,
     /// The caller's time limit. It can be zero only for shared access; exclusive callers that do not wait
     /// bypass the queue.
     pub(crate) wait: Duration,

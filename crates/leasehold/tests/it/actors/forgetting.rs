@@ -2,8 +2,9 @@
 
 use super::stage::{Lines, MS, SECOND, Stage};
 use leasehold::{ConfigError, HoldError, Node, Stale, store::forget::MANY_NAMES};
-use leasehold_testkit::steps::ok;
-use tokio::time::sleep;
+use leasehold_core::Verb;
+use leasehold_testkit::{Fault, steps::ok};
+use tokio::time::{sleep, timeout};
 
 const WARNING: &str = "each stays in the store for ever";
 
@@ -24,6 +25,19 @@ async fn a_time_below_half_a_minute_or_twice_the_ttl_is_refused() {
         }
         node.lease("l").ttl(ttl).forget_after(shortest).acquire().await.unwrap().release().await.unwrap();
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_hold_keeps_its_name_although_callers_with_the_setting_have_left_their_request() {
+    let stage = Stage::new();
+    let node = stage.node("a").await;
+    let minute = 60 * SECOND;
+    stage.faults.always(Verb::Acquire, Fault::Slow(600 * MS));
+    let leaver = |after| timeout(after, node.lease("l").forget_after(minute).hold(async |_| ()));
+    let (_, _, held) = tokio::join!(leaver(200 * MS), leaver(400 * MS), node.lease("l").hold(async |_| ()));
+    let _ = held.unwrap();
+    sleep(3 * minute).await;
+    assert_eq!(node.store().list("").await.unwrap().len(), 1);
 }
 
 #[tokio::test(start_paused = true)]

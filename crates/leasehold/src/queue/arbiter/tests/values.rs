@@ -43,6 +43,7 @@ pub(super) fn demand(access: Access, priority: i32) -> Demand {
         priority,
         timing: Timing::new(ms(900)).unwrap(),
         crash_witness: false,
+        forget_after: None,
         wait: Duration::MAX,
         progress_timeout: ms(2_000),
     }
