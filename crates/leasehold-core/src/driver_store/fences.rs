@@ -7,6 +7,7 @@
 use super::{
     ErasedStore, Shared,
     cache::Snapshot,
+    floor::ReadTime,
     gate::{self, CloseError, IfHeld, Mode},
 };
 use crate::{
@@ -109,6 +110,7 @@ impl Shared {
 
     /// Raises the mark to the request's token, unless that is stale. Retries after each conflict.
     async fn admit(&self, request: &FenceRequest<'_>) -> Result<Admit, DriverError> {
+        let read_time = ReadTime::now();
         let mut mark = match self.read_mark(request).await? {
             Ok(mark) => mark,
             Err(stale) => return Ok(Admit::Stale(stale)),
@@ -126,7 +128,12 @@ impl Shared {
             });
             let raise = Swap::put(request.mark_key(), condition, request.fence.to_string(), None);
             match self.swap(Swap { confirmed: true, ..raise }).await? {
-                Swapped::Done(_) => return Ok(Admit::Accepted),
+                Swapped::Done(_) if read_time.is_recent() => return Ok(Admit::Accepted),
+                // A higher mark may have been set and forgotten before the write arrived.
+                Swapped::Done(_) => {
+                    let mark = Box::pin(self.read_mark(request)).await?;
+                    return Ok(mark.map_or_else(Admit::Stale, |_| Admit::Accepted));
+                }
                 // Too few replicas of the store have the mark, and a failover could lower it again, so the
                 // token does not count as accepted.
                 Swapped::Unconfirmed(_, kind) => return Err(DriverError::unknown(kind)),

@@ -65,7 +65,7 @@ impl Floor {
     }
 }
 
-/// When a read of the floor began.
+/// When a read of the floor or of a mark began.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct ReadTime {
     /// This clock runs while the machine sleeps.
@@ -75,12 +75,17 @@ pub(super) struct ReadTime {
 }
 
 impl ReadTime {
-    fn now() -> Self {
+    pub(super) fn now() -> Self {
         Self { boot: BootClock.now(), runtime: Instant::now() }
     }
 
     fn elapsed(self) -> Duration {
         BootClock.now().since(self.boot).max(self.runtime.elapsed())
+    }
+
+    /// Returns whether too little time has passed for a name to be used and forgotten.
+    pub(super) fn is_recent(self) -> bool {
+        self.elapsed() < TRUST
     }
 }
 
@@ -192,7 +197,7 @@ impl Shared {
         fence: Option<Fence>,
         read_time: Option<ReadTime>,
     ) -> Result<(), DriverError> {
-        if before.version.is_some() || read_time.is_some_and(|read_time| read_time.elapsed() < TRUST) {
+        if before.version.is_some() || read_time.is_some_and(ReadTime::is_recent) {
             return Ok(());
         }
         // The claim exists, so the caller must undo it or repeat the request.

@@ -216,6 +216,27 @@ async fn the_marks_of_a_name_go_with_it_and_its_old_tokens_stay_refused() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_mark_that_arrives_after_a_higher_one_was_forgotten_is_not_accepted() {
+    for tokens in BOTH {
+        let server = Server::start(tokens).await;
+        let store = server.connect();
+        let former = hold(&store, "order", Some(TIME)).await;
+        let late_store = server.connect();
+        // The first write announces that there are marks.
+        late_store.driver().delay(Collection::FenceMark, MS);
+        late_store.driver().delay(Collection::FenceMark, 4 * TIME);
+        let disk = disk();
+        let successor = async {
+            sleep(SECOND).await;
+            let last = hold(&store, "order", Some(TIME)).await;
+            assert_eq!(store.admit(&disk, &last.name, last.fence).await, Admit::Accepted);
+        };
+        let (answer, ()) = tokio::join!(late_store.admit(&disk, &former.name, former.fence), successor);
+        assert_ne!(answer, Admit::Accepted, "I1, {tokens:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_name_stays_while_one_of_its_gates_is_held() {
     let server = Server::start(Tokens::Counted).await;
     let store = server.connect();
