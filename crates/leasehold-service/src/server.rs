@@ -225,7 +225,7 @@ impl Server {
         term: &Term,
         settings: &Arc<ServiceSettings>,
     ) -> Publisher<P> {
-        if !matches!(term.predecessor().end_reason(), EndReason::Released | EndReason::HandedOff) {
+        if term.predecessor().end_reason() == EndReason::None || !term.predecessor().has_stopped() {
             self.recovered.notify_one();
         }
 

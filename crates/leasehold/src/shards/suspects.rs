@@ -52,6 +52,11 @@ pub(super) const fn is_lost(term: &Predecessor) -> bool {
     matches!(term, Predecessor::Expired(_) | Predecessor::Crashed(_))
 }
 
+/// Like [`is_lost`], but also looks behind terms that did no work.
+const fn follows_loss(predecessor: &Predecessor) -> bool {
+    is_lost(predecessor) || (!predecessor.was_lost() && !predecessor.has_stopped())
+}
+
 /// The task that reads the roster of suspects, and writes this replica's entries in it.
 pub(super) struct SuspectExchange {
     store: StoreHandle,
@@ -121,7 +126,7 @@ impl SuspectExchange {
         let mut state = lock(&self.state);
         state.terms.insert(shard, term.clone());
         state.trials.running.insert(shard, Trial::new(term.fence(), term.predecessor(), Instant::now()));
-        if !is_lost(term.predecessor()) && state.last_read.of(shard).is_empty() {
+        if !follows_loss(term.predecessor()) && state.last_read.of(shard).is_empty() {
             return None;
         }
         let (stored_tx, stored_rx) = oneshot::channel();

@@ -8,7 +8,7 @@
 //! suspect. This module does no I/O.
 
 use super::{
-    is_lost,
+    follows_loss,
     stored::{Entry, Kind, STRIKES_TO_PAUSE, Suspects},
 };
 use crate::support::seed;
@@ -31,7 +31,7 @@ const KEPT_STRIKES: usize = 2;
 /// A running term of a shard on this replica.
 pub(super) struct Trial {
     fence: Fence,
-    /// Whether the previous term has expired or crashed.
+    /// Whether the last term that did any work has expired or crashed.
     follows_loss: bool,
     /// The fencing token of the previous term, if its holder released it. That holder has survived the shard,
     /// so its strike is ignored, even if it exited before it could withdraw the strike.
@@ -46,7 +46,7 @@ impl Trial {
         let is_released = matches!(predecessor, Predecessor::Released(_) | Predecessor::HandedOff(_));
         Self {
             fence,
-            follows_loss: is_lost(predecessor),
+            follows_loss: follows_loss(predecessor),
             released_fence: if is_released { predecessor.fence() } else { None },
             started_at: now,
             strike_id: AttemptId::random(),
@@ -230,6 +230,17 @@ mod tests {
         roster.exchange(&first, Duration::ZERO);
         roster.exchange(&second, Duration::ZERO);
         assert_eq!(roster.longest_pause(), 0);
+    }
+
+    #[test]
+    fn terms_without_work_between_the_crashes_do_not_prevent_a_pause() {
+        let mut roster = Roster::default();
+        let passed_on = |ended| Predecessor::HandedOff(Ended { work: WorkEnd::Unconfirmed, ..ended });
+        roster.start_holder(1, passed_on);
+        // The term without work has a token of its own.
+        roster.terms += 1;
+        roster.start_holder(1, passed_on);
+        assert!(roster.longest_pause() > 0);
     }
 
     #[test]
