@@ -67,7 +67,8 @@ pub use error::{DriverError, root_cause};
 #[doc(hidden)]
 pub use layout::check_layout;
 pub use observed::{ObservedDriver, ObservedSubscription};
-pub use pages::{PAGE, Pages, pages_by_cursor, pages_by_keys};
+pub(crate) use pages::paced;
+pub use pages::{PAGE, Pages, page_size, pages_by_cursor, pages_by_keys};
 pub use server_clock::ServerClock;
 pub use subscription::{Event, Subscription, Topic};
 pub use swap::{Attachment, Condition, Swap, Swapped, Write};

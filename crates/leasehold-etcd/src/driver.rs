@@ -30,9 +30,9 @@ use leasehold_core::{
     BootClock, Capabilities, Clock, Durability, Finding, Reach, StoreErrorKind,
     driver::{
         Attachment, Collection, Condition, Connect, Driver, DriverError, Entry, Found, Key, Listed, Liveness,
-        PAGE, Pages, Selection, Swap, Swapped, Version, Write,
+        Pages, Selection, Swap, Swapped, Version, Write,
         link::{Limits, is_renewal},
-        pages_by_cursor, renewal_patience,
+        page_size, pages_by_cursor, renewal_patience,
     },
 };
 use std::{collections::HashMap, fmt, sync::Arc, time::Duration};
@@ -586,12 +586,10 @@ impl Driver for EtcdDriver {
     }
 
     fn pages<'a>(&'a self, collection: Collection, prefix: &'a str) -> Pages<'a> {
-        // The limit counts keys, and a live permanent entry has two: its value and its time key.
-        let first = Range {
-            limit: 2 * PAGE as i64,
-            ..self.keys.range_of_selection(collection, Selection::Prefix(prefix))
-        };
+        let first = self.keys.range_of_selection(collection, Selection::Prefix(prefix));
         pages_by_cursor(first, move |range| async move {
+            // The limit counts keys, and a live permanent entry has two: its value and its time key.
+            let range = Range { limit: 2 * page_size() as i64, ..range };
             let RangeResponse { mut kvs, more, .. } =
                 self.link.call(range.clone()).await.map_err(no_effect_error)?;
             let mut next = None;
@@ -600,7 +598,7 @@ impl Driver for EtcdDriver {
                 let last =
                     kvs.iter().rposition(|kv| matches!(self.keys.read(&kv.key), Some((_, Part::Value))));
                 let last = last.ok_or_else(|| {
-                    DriverError::corrupt(&*range.key, "thousands of foreign keys follow it")
+                    DriverError::corrupt(&*range.key, "a whole page of foreign keys follows it")
                 })?;
                 kvs.truncate(last + 1);
                 // Appending a zero byte gives the smallest key after the last one of this page.

@@ -21,8 +21,8 @@ use kube::{
 use leasehold_core::{
     Capabilities, Durability, Finding, Reach, StoreErrorKind,
     driver::{
-        Collection, Connect, Content, Document, Documents, DriverError, Key, ListedDocuments, PAGE, Pages,
-        Revision, Selection, link::Limits, pages_by_cursor,
+        Collection, Connect, Content, Document, Documents, DriverError, Key, ListedDocuments, Pages,
+        Revision, Selection, link::Limits, page_size, pages_by_cursor,
     },
 };
 use std::{
@@ -69,8 +69,8 @@ impl KubernetesDocuments {
         if let Selection::Group(group) = selection {
             labels = format!("{labels},{GROUP_LABEL}={}", names::group_label(group));
         }
-        pages_by_cursor(ListParams::default().labels(&labels).limit(PAGE as u32), move |params| {
-            self.read_page(params, selection)
+        pages_by_cursor(ListParams::default().labels(&labels), move |params| {
+            self.read_page(params.limit(page_size() as u32), selection)
         })
     }
 

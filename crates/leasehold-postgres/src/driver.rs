@@ -22,8 +22,8 @@ use futures_util::future::{join_all, try_join};
 use leasehold_core::{
     BootClock, Capabilities, Clock, DriverStore, Durability, Finding, Moment, Reach, StoreErrorKind,
     driver::{
-        Collection, Condition, Connect, Driver, DriverError, Found, Key, Listed, PAGE, Pages, Selection,
-        Swap, Swapped, Write, link::Limits, pages_by_cursor,
+        Collection, Condition, Connect, Driver, DriverError, Found, Key, Listed, Pages, Selection, Swap,
+        Swapped, Write, link::Limits, page_size, pages_by_cursor,
     },
 };
 use std::{
@@ -305,13 +305,16 @@ impl Driver for PostgresDriver {
         pages_by_cursor(None, move |last: Option<Key>| async move {
             let (name, item) = last.as_ref().map_or((prefix, None), |last| (&*last.group, Some(&*last.item)));
             let statement = &self.pool.server.statements.page;
-            let mut page =
-                self.query_entries(collection, statement, &[&collection.as_str(), &name, &item]).await?;
+            let size = page_size();
+            let limit = size as i64;
+            let mut page = self
+                .query_entries(collection, statement, &[&collection.as_str(), &name, &item, &limit])
+                .await?;
             // The prefix is checked here. In the statement, it would make the server read all rows after the
             // last match.
             page.retain(|(key, _)| key.group.starts_with(prefix));
             // Only a full page can have a successor, which starts after this page's last key.
-            let next = page.get(PAGE - 1).map(|(last, _)| Some(last.clone()));
+            let next = page.get(size - 1).map(|(last, _)| Some(last.clone()));
             Ok((page, next))
         })
     }

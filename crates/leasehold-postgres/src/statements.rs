@@ -5,7 +5,6 @@
 //! advisory lock that the writing process holds for as long as it runs.
 
 use crate::{channel, config::Schema, error::LOCK_TIMEOUT};
-use leasehold_core::driver::PAGE;
 use tokio_postgres::types::Type;
 
 /// The capacity of a connection's cache of prepared statements. Only frequent statements are prepared.
@@ -140,8 +139,7 @@ pub(crate) struct Statements {
     pub(crate) list_groups: Statement,
     /// Lists the entries of collection `$1` whose name starts with `$2`, oldest first.
     pub(crate) list_prefix: Statement,
-    /// Reads a page of the entries after the name `$2` and the item `$3`, or from that name on if `$3` is
-    /// null.
+    /// Reads up to `$4` entries after the name `$2` and the item `$3`, or from that name on if `$3` is null.
     pub(crate) page: Statement,
     /// Overwrites an entry that has not changed since it was read. Returns the new version, and whether there
     /// are listeners.
@@ -380,9 +378,9 @@ impl Builder {
             format!(
                 "SELECT e.created, {columns}, e.name, e.item FROM {table} e \
                  WHERE e.collection {EQ} $1 AND e.name {GE} $2 AND ($3 IS NULL OR e.name {GT} $2 OR e.item {GT} $3) \
-                 AND {require_primary} ORDER BY e.name, e.item LIMIT (SELECT {PAGE}) {fail_if_hidden}"
+                 AND {require_primary} ORDER BY e.name, e.item LIMIT (SELECT $4) {fail_if_hidden}"
             ),
-            &KEY_TYPES,
+            &[&KEY_TYPES[..], &[Type::INT8]].concat(),
         )
     }
 

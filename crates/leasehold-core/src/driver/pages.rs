@@ -5,15 +5,48 @@ use futures_util::{
     StreamExt, TryFutureExt,
     stream::{self, BoxStream},
 };
+use std::time::Duration;
+use tokio::time::Instant;
 
 /// The usual number of entries in a page.
 pub const PAGE: usize = 1_000;
+/// The first and smallest page of a [`paced`] listing.
+const MIN_PAGE: usize = 32;
+/// The pages of a [`paced`] listing grow while they take no longer than this.
+const PAGE_TIME: Duration = Duration::from_millis(200);
+
+tokio::task_local! {
+    /// A task-local, because [`Driver::pages`](super::Driver::pages) can get no further parameter.
+    static PAGE_SIZE: usize;
+}
 
 /// A paginated listing. Pages are fetched lazily, and may be empty. Readers stop at the first
 /// error.
 pub type Pages<'a, T = Entry> = BoxStream<'a, Result<Page<T>, DriverError>>;
 
 type Page<T> = Vec<(Key, Result<T, DriverError>)>;
+
+/// Returns how many entries the page that is read now should have. It is at most [`PAGE`].
+#[doc(hidden)]
+#[must_use]
+pub fn page_size() -> usize {
+    PAGE_SIZE.try_with(|size| *size).unwrap_or(PAGE)
+}
+
+/// Adapts the size of the pages to the speed of the store, for a listing in the background. On a narrow link,
+/// a full page would time out, and hold up the renewals behind it.
+pub(crate) fn paced(pages: Pages<'_>) -> Pages<'_> {
+    let pages = stream::unfold((pages, MIN_PAGE, Duration::MAX), |(mut pages, size, quickest)| async move {
+        let started_at = Instant::now();
+        let page = PAGE_SIZE.scope(size, pages.next()).await?;
+        let elapsed = started_at.elapsed();
+        let quickest = quickest.min(elapsed);
+        // At a store that is only far away, a page takes about the same time whatever its size.
+        let next_size = if elapsed <= PAGE_TIME.max(quickest * 5 / 4) { size * 2 } else { size / 2 };
+        Some((page, (pages, next_size.clamp(MIN_PAGE, PAGE), quickest)))
+    });
+    pages.boxed()
+}
 
 /// Creates the stream of pages for a store that lists with a cursor. `first` is the initial cursor. `read`
 /// returns the page at a cursor, and the next cursor, which is `None` after the last page.
@@ -44,7 +77,12 @@ where
     let pages = keys.map_ok(|mut keys| {
         keys.sort_unstable();
         keys.dedup();
-        stream::iter(keys).chunks(PAGE).then(read)
+        let mut keys = keys.into_iter();
+        let chunks = std::iter::from_fn(move || {
+            let chunk: Vec<_> = keys.by_ref().take(page_size()).collect();
+            (!chunk.is_empty()).then_some(chunk)
+        });
+        stream::iter(chunks).then(read)
     });
     pages.try_flatten_stream().boxed()
 }

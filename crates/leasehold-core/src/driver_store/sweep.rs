@@ -10,7 +10,9 @@ use super::{
 };
 use crate::{
     BoxFuture, Fence, StoreErrorKind, Verb,
-    driver::{Attachment, Collection, Condition, DriverError, Entry, Key, Listed, Swap, Swapped, Write},
+    driver::{
+        Attachment, Collection, Condition, DriverError, Entry, Key, Listed, Swap, Swapped, Write, paced,
+    },
     fenced::MAX_JUMP,
     forget,
     lease::{Idleness, Lease},
@@ -171,13 +173,18 @@ struct Sweep<'a> {
 impl Sweep<'_> {
     async fn run(&mut self) -> Result<(), DriverError> {
         let shared = self.shared;
-        let mut pages = shared.driver.pages(Collection::Lease, "");
+        let mut pages = paced(shared.driver.pages(Collection::Lease, ""));
         let started_at = Instant::now();
         let mut has_removed = false;
         let mut listed = 0;
         let mut lasting = 0;
         while let Some(page) = pages.try_next().await? {
             listed += page.len();
+            // Some drivers report a failed request for each of its entries.
+            let mut errors = page.iter().filter_map(|(_, entry)| entry.as_ref().err());
+            if let Some(error) = errors.find(|error| !error.is_unreadable()) {
+                self.failure = Some(error.clone());
+            }
             let values = page.iter().filter_map(|(_, entry)| Some(&entry.as_ref().ok()?.value));
             lasting += values.filter(|value| !Lease::mentions_forgetting(value)).count();
             let (swaps, highest) = self.decide(page);
@@ -345,7 +352,7 @@ impl Sweep<'_> {
         if self.shared.find(&has_marks_key()).await?.is_none() {
             return Ok(removals);
         }
-        let marks = match self.shared.list_all(Collection::FenceMark, "").await {
+        let marks = match paced(self.shared.driver.pages(Collection::FenceMark, "")).try_concat().await {
             // The marks stay then, which is safe.
             Err(error) if *error.kind() == StoreErrorKind::Denied => {
                 self.failure = Some(error);

@@ -7,7 +7,7 @@ use super::{
 use crate::{MS, SECOND};
 use leasehold::store::{
     Acquire, AcquireRequest, Admit, Claim, DriverStore, Fence, FenceChecks, LeaseStore, ResourceName,
-    driver::{Collection, Condition, Driver, Key, Swap},
+    driver::{Collection, Condition, Driver, Key, PAGE, Swap},
     forget,
     store::ShareMode,
 };
@@ -169,6 +169,30 @@ async fn a_fleet_spends_a_tenth_of_the_time_on_listing_leases_that_stay() {
     sleep(1_000 * SECOND).await;
     assert!((5..=12).contains(&server.listings.load(Relaxed)), "{:?}", server.listings);
     assert_eq!(server.names(Collection::Lease).await.len(), 100);
+}
+
+/// Lets sweeps remove 2,100 names, and returns the size of their largest page.
+async fn largest_page(latency: Duration, per_entry: Duration) -> usize {
+    let mut server = Server::start(Tokens::Counted).await;
+    server.page_time = (latency, per_entry);
+    let store = server.connect();
+    for number in 0..2_100 {
+        hold(&store, &format!("order/{number}"), Some(TIME)).await;
+    }
+    sleep(5 * TIME).await;
+    assert_eq!(server.names(Collection::Lease).await, [""; 0]);
+    server.pages.lock().unwrap().iter().copied().max().unwrap()
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_sweep_reads_small_pages_through_a_narrow_link() {
+    let per_entry = 5 * MS;
+    assert!(per_entry * largest_page(MS, per_entry).await as u32 <= 500 * MS);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_sweep_reads_full_pages_from_a_store_that_is_far_away() {
+    assert_eq!(largest_page(500 * MS, Duration::ZERO).await, PAGE);
 }
 
 #[tokio::test(start_paused = true)]

@@ -3,7 +3,9 @@
 use crate::MS;
 use leasehold::store::{
     Capabilities, DriverStore, Finding, Reach, TokioClock,
-    driver::{Collection, Driver, DriverError, Found, Key, Listed, Selection, Swap, Swapped},
+    driver::{
+        Collection, Driver, DriverError, Found, Key, Listed, Pages, Selection, Swap, Swapped, pages_by_keys,
+    },
     memory::{MemoryDriver, MemorySubscription},
     sync::lock,
 };
@@ -31,6 +33,10 @@ pub(super) struct Server {
     pub(super) listing_time: Duration,
     /// How many such listings have begun.
     pub(super) listings: Arc<AtomicU32>,
+    /// How long a page takes, and how much longer for each of its entries.
+    pub(super) page_time: (Duration, Duration),
+    /// The number of entries in each page that was read.
+    pub(super) pages: Arc<Mutex<Vec<usize>>>,
 }
 
 impl Server {
@@ -42,7 +48,14 @@ impl Server {
         }
         // The clock begins at zero, which is no token.
         sleep(10 * MS).await;
-        Self { memory, capabilities, listing_time: Duration::ZERO, listings: Arc::default() }
+        Self {
+            memory,
+            capabilities,
+            listing_time: Duration::ZERO,
+            listings: Arc::default(),
+            page_time: Default::default(),
+            pages: Arc::default(),
+        }
     }
 
     pub(super) fn connect(&self) -> DriverStore<Link> {
@@ -132,6 +145,25 @@ impl Driver for Link {
             sleep(self.server.listing_time).await;
         }
         self.server.memory.list(collection, selection).await
+    }
+
+    fn pages<'a>(&'a self, collection: Collection, prefix: &'a str) -> Pages<'a> {
+        let (latency, per_entry) = self.server.page_time;
+        let listing = self.list(collection, Selection::Prefix(prefix));
+        if latency.is_zero() {
+            return Box::pin(futures_util::stream::once(listing));
+        }
+        let keys = async { Ok(listing.await?.into_iter().map(|(key, _)| key).collect()) };
+        pages_by_keys(keys, move |keys| async move {
+            lock(&self.server.pages).push(keys.len());
+            sleep(latency + per_entry * keys.len() as u32).await;
+            let entries = self.get(&keys).await;
+            Ok(keys
+                .into_iter()
+                .zip(entries)
+                .filter_map(|(key, entry)| Some((key, entry.transpose()?)))
+                .collect())
+        })
     }
 
     async fn subscribe(&self) -> Result<MemorySubscription, DriverError> {
