@@ -598,7 +598,8 @@ impl Group {
     /// Leaves a new replica's readiness to its elections, once they know whether to warm up. A replica that
     /// takes no shards yet may be waiting for a connection or for the group hold, so it gets some time.
     fn pass_on_unready_guard(&mut self, now: Instant) {
-        let has_plan = self.view.taker().is_some() || now >= self.settings.needs_connection_until;
+        let Settings { weight, needs_connection_until, .. } = self.settings;
+        let has_plan = self.view.taker().is_some() || weight == 0 || now >= needs_connection_until;
         if has_plan && let Some(guard) = self.settings.unready_guard.take() {
             for local in self.local_shards.values() {
                 local.keep_unready(guard.clone());
@@ -717,11 +718,12 @@ impl Group {
     /// Starts the elections in which this replica has a role, and withdraws from the others. Standby
     /// elections are started only if `with_standbys` is set, which happens when `standbys_at` is due.
     fn campaign(&mut self, with_standbys: bool, now: Instant) {
+        let is_quarantined = self.member_health.is_quarantined(now);
+        let is_fit = self.settings.health.is_fit();
         let eligibility = Eligibility {
             taker: self.view.taker(),
-            takes_leftovers: self.member_health.is_quarantined(now)
-                && self.settings.weight > 0
-                && self.settings.health.is_fit(),
+            takes_leftovers: is_quarantined && self.settings.weight > 0 && is_fit,
+            is_only_unfit: !is_quarantined && self.settings.weight > 0 && !is_fit,
         };
         self.start_missing_elections(eligibility, with_standbys, now);
         if with_standbys && let Some(pool) = &self.settings.warm_up_pool {
@@ -762,7 +764,9 @@ impl Group {
             });
         }
 
-        copies::allot(demands, view.max_copies(), grace, now);
+        // A replica outside of the plan starts no election, so its copies need no limit.
+        let keeps_all = eligibility.taker.is_none() && eligibility.is_only_unfit;
+        copies::allot(demands, if keeps_all { usize::MAX } else { view.max_copies() }, grace, now);
         for local in self.local_shards.values_mut() {
             local.send_standby_mode();
         }
@@ -787,7 +791,8 @@ impl Group {
             // A change of the plan must not waste a warm-up. And a successor that is ready must stay, because
             // the leader may have stopped its worker for it (invariant I31).
             if eligibility.taker.is_none() {
-                local.withdraw_unless(Involvement::Ready);
+                let keeps_copy = eligibility.is_only_unfit && local.copy.may_stay();
+                local.withdraw_unless(if keeps_copy { Involvement::Warm } else { Involvement::Ready });
             } else if view.is_barred(shard, now) {
                 local.withdraw_unless(Involvement::WarmingUp);
             } else if with_standbys && !local.is_kept(now) {
@@ -805,6 +810,9 @@ struct Eligibility {
     taker: Option<Member>,
     /// Whether this replica, although in quarantine, tries the shards that the others leave vacant.
     takes_leftovers: bool,
+    /// Whether only a failing health check keeps this replica from taking shards. It keeps its copies then,
+    /// because the cause may be an outage that hits all members. Its elections let fit candidates go first.
+    is_only_unfit: bool,
 }
 
 impl Eligibility {

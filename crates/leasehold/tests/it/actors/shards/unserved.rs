@@ -193,6 +193,40 @@ async fn the_copies_serve_soon_after_an_outage_of_about_one_ttl() {
     }
 }
 
+/// The leases and the workers' data are in one database, so its outage also makes all replicas unfit.
+#[tokio::test(start_paused = true)]
+#[ignore = "takes long"]
+async fn the_copies_outlast_an_outage_that_makes_all_replicas_unfit() {
+    const IDS: [&str; 3] = ["r0", "r1", "r2"];
+    for release in [GROUP, ELECTION] {
+        for seconds in [8, 11, 30] {
+            let feeds = Feeds::start(3, release).await;
+            tokio::join!(feeds.outage(&DOWN, seconds * SECOND), async {
+                sleep(7 * SECOND).await;
+                IDS.iter().for_each(|id| feeds.set_fit(id, false));
+            });
+            for id in IDS {
+                sleep(500 * MS).await;
+                feeds.set_fit(id, true);
+            }
+            let gap = feeds.until_served().await;
+            assert!(gap <= 5 * SECOND, "{:?} shards, {seconds} s: {gap:?}", release.shards);
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+#[ignore = "takes long"]
+async fn an_unfit_member_with_copies_leaves_the_shards_of_a_crash_to_a_fit_one() {
+    let mut feeds = Feeds::start(3, GROUP).await;
+    feeds.set_fit("r1", false);
+    sleep(SECOND).await;
+    feeds.crash("r0").await;
+    sleep(60 * SECOND).await;
+    feeds.until_served().await;
+    assert_eq!(feeds.served_by("r2"), 12);
+}
+
 /// The times cover a quarantine, and the pause in which the member is tried again.
 #[tokio::test(start_paused = true)]
 #[ignore = "takes long"]

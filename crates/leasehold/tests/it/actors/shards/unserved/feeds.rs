@@ -3,6 +3,7 @@
 use crate::actors::stage::{MS, SECOND, Stage};
 use leasehold::{
     BoxError, Election, Node, Term,
+    extension::{Health, Unfit},
     shards::Shards,
     store::sync::{AbortOnDrop, spawn},
 };
@@ -13,7 +14,10 @@ use std::{
     sync::{Arc, Mutex, Weak},
     time::Duration,
 };
-use tokio::time::{Instant, sleep};
+use tokio::{
+    sync::watch,
+    time::{Instant, sleep},
+};
 
 /// The longest that a shard may be unserved while a healthy replica has a finished copy.
 const NEEDLESS_WAIT: Duration = Duration::from_secs(6);
@@ -41,6 +45,7 @@ struct Replica {
     node: Node,
     handle: Handle,
     faults: Faults,
+    unfit_tx: watch::Sender<Option<Unfit>>,
 }
 
 /// The state of a shard. Only weak references point to it.
@@ -108,15 +113,23 @@ impl Feeds {
         let warm_up = move |shard| warm_up(record.clone(), release, shard);
         let record = self.record.clone();
         let work = move |shard, term| work(record.clone(), release, shard, term);
+        let (unfit_tx, unfit_rx) = watch::channel(None);
+        let health = Health::new(unfit_rx, |_| Box::pin(async { Ok(()) }));
         let handle = if let Some(count) = release.shards {
             let group = node.shards("feeds", count).crash_witness(true).move_within(release.move_within);
+            let group = group.health(health);
             Handle::Group(group.warm_up(warm_up).keep_warm(release.keeps_warm).lead(work).await.unwrap())
         } else {
             let election = node.election("feed").crash_witness(true).keep_warm(release.keeps_warm);
-            let election = election.warm_up(move || warm_up(0)).lead(move |term| work(0, term));
+            let election =
+                election.health(health).warm_up(move || warm_up(0)).lead(move |term| work(0, term));
             Handle::Election(election.await.unwrap())
         };
-        self.replicas.insert(id.to_owned(), Replica { node, handle, faults });
+        self.replicas.insert(id.to_owned(), Replica { node, handle, faults, unfit_tx });
+    }
+
+    pub(super) fn served_by(&self, id: &str) -> usize {
+        self.record.lock().unwrap().servers.values().filter(|server| *server == id).count()
     }
 
     /// Those that hang do not count.
@@ -162,6 +175,12 @@ impl Feeds {
         self.replicas.values().for_each(|replica| replica.faults.everything(fault));
         sleep(length).await;
         self.replicas.values().for_each(|replica| replica.faults.heal());
+    }
+
+    /// Makes a replica unfit, as a resource does that it cannot reach.
+    pub(super) fn set_fit(&self, id: &str, is_fit: bool) {
+        let unfit = (!is_fit).then(|| Unfit { why: "its database is down".into(), is_certain: true });
+        self.replicas[id].unfit_tx.send_replace(unfit);
     }
 
     /// Returns the time until each shard is served.
