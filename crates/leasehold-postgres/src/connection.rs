@@ -191,9 +191,10 @@ impl Connection {
         Ok(rows?)
     }
 
-    /// Sends an empty query. An answer within `limit` makes a late connection usable again.
-    pub(crate) async fn ping(&self, limit: Duration) {
-        self.within(limit, self.client.simple_query("")).await.ok();
+    /// Sends an empty query, and returns whether it was answered within `limit`. That makes a late connection
+    /// usable again.
+    pub(crate) async fn ping(&self, limit: Duration) -> bool {
+        self.within(limit, self.client.simple_query("")).await.is_ok()
     }
 
     /// Runs statements without parameters.
@@ -266,8 +267,8 @@ impl Connection {
 impl Drop for Connection {
     fn drop(&mut self) {
         // The client closes the socket by itself, but only after all answers have arrived. They may never
-        // arrive, so the task is aborted if any is outstanding.
-        if self.has_timed_out() || self.pending_requests() > 0 {
+        // arrive, so the task is aborted if any is outstanding. A late connection may await that to a ping.
+        if self.is_late() || self.pending_requests() > 0 {
             self.task.abort();
         }
     }

@@ -180,3 +180,8 @@ fn extended_real_deadline_contended_names_recover_on_redis() {
 fn extended_real_deadline_contended_names_recover_on_etcd() {
     check_recovery(Backend::Etcd, Some(20), 10);
 }
+
+#[test]
+fn extended_real_deadline_new_names_recover_on_postgres() {
+    check_recovery(Backend::Postgres, None, 10);
+}

@@ -1,8 +1,9 @@
 //! One connection of the pool, and its replacement.
 //!
 //! A slow server and a dead connection look alike. So a *doubted* connection, whose answer is late, is kept
-//! while the next one logs in, and is used again if it answers meanwhile. Once the login succeeds, the new
-//! connection replaces it. If the login fails, the old connection gets a last chance to answer.
+//! while the next one logs in, and is pinged. It stays if it answers first: a new connection must prepare its
+//! statements again, which would keep a saturated server or link saturated. If the login fails, the old
+//! connection gets a last chance to answer.
 
 use crate::{
     connection::{Backend, Connection},
@@ -169,6 +170,12 @@ impl State {
         }
     }
 
+    fn forget_failures(&mut self) {
+        self.reconnect_delay = None;
+        self.unreported_failure = None;
+        self.backoff.reset();
+    }
+
     /// Closes an unusable connection on which no answer is awaited.
     fn close_if_unused(&mut self) {
         if let Some(connection) = &self.connection
@@ -190,7 +197,11 @@ async fn replace_connection(
     if let Some(reconnect_delay) = reconnect_delay {
         sleep(reconnect_delay).await;
     }
-    let result = server.connect().await.map_err(DriverError::from);
+    let result = tokio::select! {
+        biased;
+        Some(connection) = keep_if_answering(&slot) => return Ok(connection),
+        result = server.connect() => result.map_err(DriverError::from),
+    };
     let Some(slot) = slot.upgrade() else { return result };
 
     if result.is_err() {
@@ -218,9 +229,7 @@ async fn replace_connection(
     state.login = None;
     match &result {
         Ok(connection) => {
-            state.reconnect_delay = None;
-            state.unreported_failure = None;
-            state.backoff.reset();
+            state.forget_failures();
             if let Some(old_connection) = state.connection.replace(connection.clone()) {
                 server.runtime.spawn(drain(old_connection, Arc::downgrade(&slot), server.clone()));
             }
@@ -238,6 +247,20 @@ async fn replace_connection(
         }
     }
     result
+}
+
+/// Pings the late connection of the slot, if it has one. If that answers, ends the slot's login, and returns it.
+async fn keep_if_answering(slot: &Weak<Mutex<State>>) -> Option<Arc<Connection>> {
+    let connection = lock(&*slot.upgrade()?).connection.clone()?;
+    // The login has a time limit, and this ends with it.
+    if !connection.ping(Duration::MAX).await || !connection.is_usable() {
+        return None;
+    }
+    let slot = slot.upgrade()?;
+    let mut state = lock(&slot);
+    state.login = None;
+    state.forget_failures();
+    Some(connection)
 }
 
 /// Waits for the requests of a replaced connection, and terminates its backend if they got no answer.
