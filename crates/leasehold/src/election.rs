@@ -389,6 +389,7 @@ impl ElectionState {
 
         let can_take_over = is_warm && is_standing_by && self.args.health.is_fit();
         if can_take_over && let Some(leader) = self.querying_leader.take() {
+            self.succession.waiting_leader = Some(leader.clone());
             warmth_query::send(&self.args.ctx, &self.args.options.name, leader, warmth_query::REPLY);
         }
     }

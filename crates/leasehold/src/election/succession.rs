@@ -67,6 +67,8 @@ pub(super) struct Succession {
     has_startup_phase: bool,
     alarm: Alarm,
     proposer: Option<Proposer>,
+    /// The leader that waits for its warm-up, and was told since its last proposal that this replica is warm.
+    pub(super) waiting_leader: Option<ReplicaId>,
     /// How long this replica should lead after the takeover before it yields to a higher priority.
     stay: Duration,
     /// The span of the worker's start, from the grant until the worker has started.
@@ -112,6 +114,7 @@ impl Succession {
             health: args.health.clone(),
             has_startup_phase: args.factory.has_startup_phase(),
             proposer: None,
+            waiting_leader: None,
             stay: Duration::ZERO,
             start_span: None,
             trace: TraceContext::NONE,
@@ -316,7 +319,12 @@ impl Succession {
         // of a proposal that the state machine ignores.
         self.trace = trace;
         self.is_acquiring = false;
-        if let Some(why) = self.health.decline_reason() {
+        // A fit replica declines around an outage only so that running work stays where it is.
+        let proposer = self.proposer.as_ref().map(|proposer| &proposer.replica);
+        let is_leader_waiting = self.waiting_leader.take().is_some_and(|leader| Some(&leader) == proposer);
+        let reason =
+            if is_leader_waiting { self.health.unfit_reason() } else { self.health.decline_reason() };
+        if let Some(why) = reason {
             return self.machine.step(self.ctx.now(), Event::Unfit { handoff, why });
         }
 

@@ -211,3 +211,31 @@ async fn a_leader_that_is_cut_off_hands_over() {
     sleep(20 * SECOND).await;
     assert!(!device.records("l").is_empty());
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_warm_replica_that_has_just_recovered_takes_over_from_a_leader_that_waits() {
+    let stage = Stage::new();
+    let server = Device::default();
+    let join = async |id: &str, device: Device| {
+        let node = stage.node(id).await;
+        let election = node.election("l").warm_up(|| sleep(20 * SECOND)).keep_warm(true);
+        let election = election.lead(move |term| count(term, device.clone())).await.unwrap();
+        (node, election)
+    };
+    let device = server.new_client();
+    let (_node, warm) = join("warm", device.clone()).await;
+    leads(&warm).await;
+    let (leaver, _election) = join("leaver", server.new_client()).await;
+    sleep(30 * SECOND).await;
+    warm.hand_off(To::Anyone, 5 * SECOND, "so that the standby knows the device").await.unwrap();
+    sleep(30 * SECOND).await;
+
+    device.set_fault(Fault::Refuses);
+    sleep(9 * SECOND).await;
+    let _ = leaver.shutdown(SECOND).await;
+    let (_node, cold) = join("cold", server.new_client()).await;
+    leads(&cold).await;
+    device.set_fault(Fault::None);
+    sleep(5 * SECOND).await;
+    assert!(warm.leading().is_some(), "I35");
+}
