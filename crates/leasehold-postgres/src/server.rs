@@ -20,7 +20,7 @@ use std::{
     },
     time::{Duration, SystemTime},
 };
-use tokio::{runtime::Handle, sync::mpsc, time::timeout};
+use tokio::{runtime::Handle, sync::mpsc, task::JoinSet, time::timeout};
 use tokio_postgres::{Notification, config::TargetSessionAttrs, error::SqlState};
 use tokio_postgres_rustls::MakeRustlsConnect;
 
@@ -118,11 +118,13 @@ impl Server {
         self.connect_for(Purpose::Requests).await
     }
 
-    /// Connects, on the runtime of the store.
+    /// Connects, on the runtime of the store. Dropping the future ends the attempts.
     async fn connect_for(self: &Arc<Self>, purpose: Purpose) -> Result<Arc<Connection>, Fault> {
         let server = self.clone();
         let connecting = async move { server.log_in_with_settings(&purpose).await.map(Arc::new) };
-        self.runtime.spawn(connecting).await.unwrap_or_else(|_| Err(StoreErrorKind::Closed.into()))
+        let mut task = JoinSet::new();
+        task.spawn_on(connecting, &self.runtime);
+        task.join_next().await.and_then(Result::ok).unwrap_or_else(|| Err(StoreErrorKind::Closed.into()))
     }
 
     /// Terminates the server process of a connection that did not answer, so that such backends do not pile
