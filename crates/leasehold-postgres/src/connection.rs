@@ -10,8 +10,11 @@ use crate::{
     login::{Login, Stream},
     statements::{Effect, MAX_PREPARED, Statement},
 };
-use futures_util::future::join;
-use leasehold_core::driver::{link::Limits, or_doubt};
+use futures_util::FutureExt;
+use leasehold_core::driver::{
+    link::{Limits, is_renewal},
+    or_doubt,
+};
 use leasehold_postgres_locks::warns_of_no_standby;
 use std::{
     future::poll_fn,
@@ -21,12 +24,20 @@ use std::{
     },
     time::{Duration, SystemTime},
 };
-use tokio::{runtime::Handle, sync::mpsc, task::AbortHandle, time::timeout};
+use tokio::{
+    runtime::Handle,
+    sync::{Mutex, mpsc},
+    task::AbortHandle,
+    time::timeout,
+};
 use tokio_postgres::{AsyncMessage, Client, Error, Notification, Row, Socket, types::ToSql};
 
 /// The code of the warnings that our own SQL raises for the operator. Other warnings are not logged, since a
 /// user's trigger may quote rows.
 const OPERATOR_WARNING: &str = "01LH0";
+
+/// The longest statement, in bytes, whose text is sent twice to save a round trip. Those of batches are longer.
+const MAX_DOUBLED_SQL: usize = 4_096;
 
 /// The parameters of a statement.
 pub(crate) type Values<'a> = &'a [&'a (dyn ToSql + Sync)];
@@ -56,6 +67,8 @@ pub(crate) struct Connection {
     /// The cache of prepared statements. Only a direct connection uses it, because behind a pooler a name
     /// could refer to another client's statement.
     prepared: [OnceLock<tokio_postgres::Statement>; MAX_PREPARED],
+    /// Each is locked while its statement is being prepared.
+    preparing: [Arc<Mutex<()>>; MAX_PREPARED],
     /// Requests without an answer so far, including those whose caller has stopped waiting.
     pending_count: AtomicUsize,
     has_timed_out: AtomicBool,
@@ -90,6 +103,7 @@ impl Connection {
             },
             is_direct: false,
             prepared: [const { OnceLock::new() }; MAX_PREPARED],
+            preparing: std::array::from_fn(|_| Arc::default()),
             pending_count: AtomicUsize::new(0),
             has_timed_out: AtomicBool::new(false),
             is_doubted: AtomicBool::new(false),
@@ -231,7 +245,7 @@ impl Connection {
 
     /// Sends a statement. On a direct connection, a frequent statement is prepared at its first use.
     async fn send(
-        &self,
+        self: &Arc<Self>,
         statement: &Statement,
         values: Values<'_>,
         doubt_after: Option<Duration>,
@@ -249,18 +263,40 @@ impl Connection {
                 return self.client.query(prepared, values).await;
             }
 
-            // The first use runs unprepared, pipelined with the preparation. An extra round trip would not
-            // pay off in a short-lived process, which uses most statements only once.
-            let preparing = async {
-                // The prepared statement is stored at once, because the caller may not wait for the rows.
-                if let Ok(prepared) = self.client.prepare_typed(&statement.sql, &statement.types).await {
-                    self.prepared[index].get_or_init(|| prepared);
-                }
-            };
-            let ((), rows) = Box::pin(join(preparing, run_unprepared())).await;
-            rows
+            // The first use runs unprepared, beside the preparation. An extra round trip would not pay off in a
+            // short-lived process, which uses most statements only once. Others wait, so that a slow server
+            // does not get the text again and again. A renewal has no time for that.
+            let is_first_use = self.start_preparing(index, statement);
+            let should_wait = !is_first_use || statement.sql.len() > MAX_DOUBLED_SQL;
+            if should_wait && !is_renewal() {
+                drop(self.preparing[index].lock().await);
+            }
+            match self.prepared[index].get() {
+                Some(prepared) => self.client.query(prepared, values).await,
+                None => Box::pin(run_unprepared()).await,
+            }
         };
         or_doubt(doubt_after, self.with_timeout(answer), || self.doubt()).await
+    }
+
+    /// Prepares a statement in a task, which outlasts a caller that times out. Returns `false` if that is
+    /// under way already.
+    fn start_preparing(self: &Arc<Self>, index: usize, statement: &Statement) -> bool {
+        let Ok(guard) = self.preparing[index].clone().try_lock_owned() else { return false };
+        let connection = self.clone();
+        let Statement { sql, types, .. } = statement.clone();
+        let mut preparation = Box::pin(async move {
+            if let Ok(prepared) = connection.client.prepare_typed(&sql, &types).await {
+                connection.prepared[index].get_or_init(|| prepared);
+            }
+            drop(guard);
+        });
+        // The first poll sends the request, so that it is ahead of the statement, which may wait for a lock.
+        if preparation.as_mut().now_or_never().is_none() {
+            let limit = self.limits.operation();
+            self.runtime.spawn(async move { timeout(limit, preparation).await });
+        }
+        true
     }
 }
 

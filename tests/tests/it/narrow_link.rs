@@ -20,7 +20,6 @@ use tokio::{
 };
 
 const NODES: usize = 10;
-const BYTES_A_SECOND: u32 = 18_000;
 const SECOND: Duration = Duration::from_secs(1);
 const RECOVERY: Duration = Duration::from_secs(5);
 
@@ -29,6 +28,7 @@ const RECOVERY: Duration = Duration::from_secs(5);
 struct Link {
     /// When the queue will be empty. `None` while the link is wide.
     busy_until: Arc<Mutex<Option<Instant>>>,
+    bytes_a_second: u32,
     server: SocketAddr,
 }
 
@@ -42,7 +42,7 @@ impl Link {
     fn arrival_of(&self, bytes: usize) -> Instant {
         let now = Instant::now();
         let Some(busy_until) = &mut *self.busy_until.lock().unwrap() else { return now };
-        *busy_until = now.max(*busy_until) + SECOND * bytes as u32 / BYTES_A_SECOND;
+        *busy_until = now.max(*busy_until) + SECOND * bytes as u32 / self.bytes_a_second;
         *busy_until
     }
 
@@ -127,7 +127,9 @@ fn check_recovery(backend: Backend, names: Option<u32>, factor: u32) {
         let front = listener.local_addr().unwrap().to_string();
         let address = site.address_via(&proxy).replace(&proxy.addr().to_string(), &front);
         assert!(address.contains(&front));
-        let link = Link { busy_until: Arc::default(), server: proxy.addr() };
+        // Each new connection to PostgreSQL sends about 20 KB of statements.
+        let bytes_a_second = if matches!(backend, Backend::Postgres) { 120_000 } else { 18_000 };
+        let link = Link { busy_until: Arc::default(), bytes_a_second, server: proxy.addr() };
         tokio::spawn(link.clone().serve(listener));
 
         let mut fleet = Fleet { nodes: Vec::new(), names, calls: AtomicU32::new(0) };

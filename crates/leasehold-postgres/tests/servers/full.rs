@@ -1,8 +1,8 @@
 //! A server that takes no new connection, while the open ones work.
 
 use crate::common::{
-    eventually, keep, lease, open, open_impatient, open_write_connection, release, retry, round, server,
-    until, win,
+    eventually, keep, lease, open, open_impatient, open_write_connection, release, retry, round, server, set,
+    until, win, with, within,
 };
 use futures_util::future::join_all;
 use leasehold_core::{LeaseStore, Messages, Scope};
@@ -76,6 +76,19 @@ async fn a_connection_that_was_late_once_is_kept_if_it_cannot_be_replaced() {
     proxy.heal();
     proxy.refuse();
     retry(async || store.inspect(&lease("job")).await).await;
+}
+
+#[tokio::test]
+async fn a_late_connection_that_answers_again_does_not_wait_for_a_login() {
+    let server = server(Postgres::new()).await;
+    let proxy = Proxy::start(server.addr()).await.unwrap();
+    let store = open_impatient(&with(&server.url_at(proxy.addr()), "connect_timeout=600")).await;
+    retry(async || store.inspect(&lease("job")).await).await;
+    set(&server, "pre_auth_delay = 60");
+    proxy.hold(Direction::Down);
+    store.inspect(&lease("job")).await.unwrap_err();
+    proxy.heal();
+    within(retry(async || store.inspect(&lease("job")).await)).await;
 }
 
 #[tokio::test]
