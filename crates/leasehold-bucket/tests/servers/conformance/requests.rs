@@ -28,9 +28,10 @@ async fn a_renewal_and_a_release_are_one_write_each() {
     let conditions = "PUT leasehold/conditions";
     assert_eq!(witness.requests().len(), 65 + 2, "the first one of all races writes");
     let claim = win(&store, "feed").await.claim;
-    // This bucket reports no time, so a new lease starts above its marks.
+    // This bucket reports no time, so a new lease starts above its marks, and above all forgotten names.
+    let floor = "GET leasehold/fence/leasehold/forgotten-names".to_owned();
     let marks = "LIST leasehold/fence/feed".to_owned();
-    assert_eq!(witness.requests(), [format!("GET {LEASE}"), marks, format!("PUT {LEASE}")]);
+    assert_eq!(witness.requests(), [floor, format!("GET {LEASE}"), marks, format!("PUT {LEASE}")]);
     for _ in 0..3 {
         assert!(matches!(renew(&store, &claim).await, Renew::Renewed { .. }));
         assert_eq!(witness.requests(), [format!("PUT {LEASE}")]);
