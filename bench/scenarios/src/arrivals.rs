@@ -63,7 +63,7 @@ async fn arrive(trouble: Trouble, rate: u32, phase: Duration) -> Result<Vec<Figu
         match (trouble, troubled_for) {
             (_, None) => {}
             (Trouble::Latency(states), Some(time)) => {
-                process.set_link(states[time.as_secs() as usize / 2 % 2])
+                process.set_link(states[time.as_secs() as usize / 2 % 2]);
             }
             (Trouble::Part(state), Some(_)) => process.set_link(state),
         }

@@ -48,7 +48,8 @@ impl Link {
 
     async fn relay(self, client: TcpStream) {
         let server = TcpStream::connect(self.server).await.unwrap();
-        client.set_nodelay(true).and(server.set_nodelay(true)).unwrap();
+        client.set_nodelay(true).unwrap();
+        server.set_nodelay(true).unwrap();
         let (mut from_client, mut to_client) = client.into_split();
         let (mut from_server, mut to_server) = server.into_split();
         let (queue_tx, mut queue_rx) = mpsc::unbounded_channel();
