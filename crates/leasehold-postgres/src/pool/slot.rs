@@ -2,8 +2,8 @@
 //!
 //! A slow server and a dead connection look alike. So a *doubted* connection, whose answer is late, is kept
 //! while the next one logs in, and is pinged. It stays if it answers first: a new connection must prepare its
-//! statements again, which would keep a saturated server or link saturated. So would the logins themselves, and
-//! the next ping therefore gets a head start. If the login fails, the old connection gets a last chance to answer.
+//! statements again, which would keep a saturated server or link saturated. If the login fails, the old
+//! connection gets a last chance to answer.
 
 use crate::{
     connection::{Backend, Connection},
@@ -23,11 +23,10 @@ use leasehold_core::{
     sync::lock,
 };
 use std::{
-    pin::pin,
     sync::{Arc, Mutex, Weak},
     time::Duration,
 };
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::sleep;
 
 const MIN_RECONNECT_DELAY: Duration = Duration::from_millis(10);
 const MAX_RECONNECT_DELAY: Duration = Duration::from_millis(500);
@@ -35,9 +34,6 @@ const MAX_RECONNECT_DELAY: Duration = Duration::from_millis(500);
 const DRAIN_POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// How long a late connection that cannot be replaced gets to answer a ping. The next login waits for that.
 const PING_TIMEOUT: Duration = Duration::from_secs(1);
-
-/// For how long a late answer shows that the server is slow.
-const SLOWNESS_MEMORY: Duration = Duration::from_secs(30);
 
 pub(crate) type ConnectResult = Result<Arc<Connection>, DriverError>;
 /// An attempt to connect, and its result. It continues even if no caller waits for it.
@@ -72,14 +68,6 @@ struct State {
     /// The server process of a closed connection that did not answer. The next connection terminates that
     /// process.
     stale_backend: Option<Backend>,
-    /// The last ping that a late connection has answered.
-    last_ping: Option<Ping>,
-}
-
-#[derive(Clone, Copy)]
-struct Ping {
-    answered_at: Instant,
-    duration: Duration,
 }
 
 impl Slot {
@@ -93,7 +81,6 @@ impl Slot {
             unreported_failure: None,
             was_late: false,
             stale_backend: None,
-            last_ping: None,
         };
         Self { state: Arc::new(state.into()), blocking: BlockingGuard::default() }
     }
@@ -183,14 +170,6 @@ impl State {
         }
     }
 
-    /// Returns how long a login waits for the answer to a ping.
-    fn head_start(&self) -> Duration {
-        match self.last_ping {
-            Some(ping) if ping.answered_at.elapsed() < SLOWNESS_MEMORY => ping.duration * 2,
-            _ => Duration::ZERO,
-        }
-    }
-
     fn forget_failures(&mut self) {
         self.reconnect_delay = None;
         self.unreported_failure = None;
@@ -218,19 +197,10 @@ async fn replace_connection(
     if let Some(reconnect_delay) = reconnect_delay {
         sleep(reconnect_delay).await;
     }
-    let head_start = slot.upgrade().map(|slot| lock(&slot).head_start()).unwrap_or_default();
-    // The other half of a ttl is left for the login, in case the connection is dead this time.
-    let head_start = head_start.min(server.limits.operation() / 2);
-    let result = {
-        let mut ping = pin!(keep_if_answering(&slot).fuse());
-        if let Ok(Some(connection)) = timeout(head_start, &mut ping).await {
-            return Ok(connection);
-        }
-        tokio::select! {
-            biased;
-            Some(connection) = ping => return Ok(connection),
-            result = server.connect() => result.map_err(DriverError::from),
-        }
+    let result = tokio::select! {
+        biased;
+        Some(connection) = keep_if_answering(&slot) => return Ok(connection),
+        result = server.connect() => result.map_err(DriverError::from),
     };
     let Some(slot) = slot.upgrade() else { return result };
 
@@ -282,7 +252,6 @@ async fn replace_connection(
 /// Pings the late connection of the slot, if it has one. If that answers, ends the slot's login, and returns it.
 async fn keep_if_answering(slot: &Weak<Mutex<State>>) -> Option<Arc<Connection>> {
     let connection = lock(&*slot.upgrade()?).connection.clone()?;
-    let sent_at = Instant::now();
     // The login has a time limit, and this ends with it.
     if !connection.ping(Duration::MAX).await || !connection.is_usable() {
         return None;
@@ -290,7 +259,6 @@ async fn keep_if_answering(slot: &Weak<Mutex<State>>) -> Option<Arc<Connection>>
     let slot = slot.upgrade()?;
     let mut state = lock(&slot);
     state.login = None;
-    state.last_ping = Some(Ping { answered_at: Instant::now(), duration: sent_at.elapsed() });
     state.forget_failures();
     Some(connection)
 }
