@@ -23,6 +23,7 @@
 // clock                 the leader's clock, by which entries expire
 // subscription          notifications, by watches
 // link, member, tunnel  the session, the state of a member, and TLS
+// session_tasks         the tasks of the client, which a runtime may cancel
 // diagnose              settings that endanger leases
 // config, error         the address; failures, and whether a request may have taken effect
 
@@ -36,6 +37,7 @@ mod error;
 mod link;
 mod member;
 mod nodes;
+mod session_tasks;
 mod subscription;
 mod tunnel;
 

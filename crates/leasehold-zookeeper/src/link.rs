@@ -11,6 +11,7 @@ use crate::{
     config::{Config, Sasl},
     error::{driver_error, unsent_error},
     member,
+    session_tasks::SessionTasks,
     tunnel::Tunnels,
 };
 use leasehold_core::{
@@ -57,6 +58,7 @@ pub(crate) struct Link {
     config: Config,
     /// The current session, if any. Pending requests watch it, and fail when it is replaced.
     session: watch::Sender<Option<Session>>,
+    session_tasks: SessionTasks,
     /// Held while a session is opened.
     opening: Mutex<()>,
     /// The loopback proxies through which the client reaches the members.
@@ -91,6 +93,7 @@ impl Link {
             config: config.clone(),
             tunnels: OnceCell::new(),
             session: watch::Sender::new(None),
+            session_tasks: SessionTasks::default(),
             opening: Mutex::new(()),
             response_count: AtomicUsize::new(0),
             is_idle: AtomicBool::new(false),
@@ -99,6 +102,10 @@ impl Link {
 
     pub(crate) const fn limits(&self) -> &Limits {
         &self.config.limits
+    }
+
+    pub(crate) const fn session_tasks(&self) -> &SessionTasks {
+        &self.session_tasks
     }
 
     /// Returns whether no request was sent since the previous call, and starts a new idle period.
@@ -257,7 +264,8 @@ impl Link {
             Some(tunnels) => tunnels.local_addresses[member].to_string(),
             None => self.config.members[member].to_string(),
         };
-        let client = timeout(self.limits().connect(LOGIN_ROUND_TRIPS), connector.connect(&address)).await;
+        let connect = self.session_tasks.enter(Box::pin(connector.connect(&address)));
+        let client = timeout(self.limits().connect(LOGIN_ROUND_TRIPS), connect).await;
         Ok((client.unwrap_or(Err(Error::Timeout))?, member))
     }
 

@@ -4,7 +4,7 @@
 //! one, and changes in between would be lost. So the subscription restarts all watches itself, and then
 //! reports [`Event::Missed`].
 
-use crate::{error::driver_error, link::Link, nodes};
+use crate::{error::driver_error, link::Link, nodes, session_tasks::WatchGuard};
 use futures_util::{StreamExt, TryStreamExt, stream};
 use leasehold_core::driver::{Collection, DriverError, Event, Key, Subscription, Topic};
 use std::{collections::BTreeMap, fmt, sync::Arc};
@@ -63,6 +63,7 @@ impl ZooKeeperSubscription {
         self.session.get_or_insert_with(|| client.session_id());
 
         let link = &self.link;
+        let guard = link.session_tasks().watch_guard();
         let client = &client;
         let mut requests = Vec::new();
         for topic in topics {
@@ -77,7 +78,8 @@ impl ZooKeeperSubscription {
         let watches: Vec<_> = stream::iter(requests).buffered(MAX_CONCURRENT_REQUESTS).try_collect().await?;
 
         for (topic, watcher) in watches {
-            self.topics.insert(topic, self.tasks.spawn(listen(watcher, self.events_tx.clone())));
+            let task = self.tasks.spawn(listen(watcher, guard.clone(), self.events_tx.clone()));
+            self.topics.insert(topic, task);
         }
         Ok(())
     }
@@ -115,13 +117,14 @@ fn node_of_topic(topic: &Topic) -> Option<String> {
 }
 
 /// Forwards the events of a watch until its connection is lost.
-async fn listen(mut watcher: PersistentWatcher, events_tx: mpsc::UnboundedSender<WatchEvent>) {
-    loop {
-        let event = watcher.changed().await;
-        if event.event_type == EventType::Session {
-            events_tx.send(WatchEvent::ConnectionLost).ok();
-            return;
-        }
+async fn listen(
+    mut watcher: PersistentWatcher,
+    guard: WatchGuard,
+    events_tx: mpsc::UnboundedSender<WatchEvent>,
+) {
+    while let Some(event) = guard.next(&mut watcher).await
+        && event.event_type != EventType::Session
+    {
         let Some(key) = nodes::key_of(&event.path) else { continue };
         // A deleted message was read or has expired, so its recipient need not be woken.
         let is_deleted_message =
@@ -130,6 +133,7 @@ async fn listen(mut watcher: PersistentWatcher, events_tx: mpsc::UnboundedSender
             events_tx.send(WatchEvent::Changed(key)).ok();
         }
     }
+    events_tx.send(WatchEvent::ConnectionLost).ok();
 }
 
 impl Subscription for ZooKeeperSubscription {

@@ -23,6 +23,7 @@ async fn on_a_plain_server_all_cases_hold() {
         time::no_fence_comes_again_after_everything_was_lost(&server),
         removals::a_write_misses_a_lease_that_was_removed_and_created_again_since_its_read(&server),
         removals::a_renewal_misses_a_lease_that_was_removed_and_created_again_since_its_read(&server),
+        outages::a_watch_fails_without_a_panic_when_the_runtime_of_its_session_ends(&server),
         outages::of_one_server(&mut server),
         outages::a_store_goes_on_when_its_server_comes_back_empty(&mut server),
     );

@@ -1,16 +1,21 @@
 //! Connections that are lost, sessions that expire, and servers that end, restart and stand still.
 
 use crate::{
-    common::{eventually, keep, open, open_impatient, request, retry, retry_acquire, retry_release, round},
+    common::{
+        chroot, eventually, keep, open, open_impatient, request, retry, retry_acquire, retry_release, round,
+    },
     time::under_a_new_leader_a_claim_has_its_whole_time_again_and_then_ends,
 };
-use leasehold_core::{LeaseStore, Scope};
+use leasehold_core::{
+    LeaseStore, Scope,
+    driver::{Driver, Subscription, Topic},
+};
 use leasehold_testkit::{
     Proxy,
     holders::{frozen_leader, full_blocking_pool, slow_answers},
     outages::{lost_answers, lost_connections, restart, standstill},
     run_cases,
-    steps::{poll, until},
+    steps::{PATIENCE, poll, until},
     zookeeper::{ZooKeeper, ZooKeeperEnsemble, ZooKeeperServer},
 };
 use leasehold_zookeeper::ZooKeeperStore;
@@ -37,6 +42,20 @@ pub(crate) async fn a_store_goes_on_when_its_server_comes_back_empty(server: &mu
     server.restart().await.unwrap();
     let after = retry_acquire(&store, &request("wiped", "me")).await;
     assert!(after.fence > before.fence, "{after:?} follows {before:?}");
+}
+
+/// A runtime that shuts down drops the session while it may still poll a watch. Two runtimes force that order.
+pub(crate) async fn a_watch_fails_without_a_panic_when_the_runtime_of_its_session_ends(
+    server: &ZooKeeperServer,
+) {
+    let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
+    let address = chroot(server, "ending");
+    let store = runtime.spawn(async move { open(&address).await }).await.unwrap();
+    let mut subscription = store.driver().subscribe().await.unwrap();
+    subscription.update(&[Topic::Leases], &[]).await.unwrap();
+    runtime.shutdown_background();
+    // A task that has panicked would report nothing.
+    tokio::time::timeout(PATIENCE, subscription.next()).await.expect("the watch was never told").unwrap_err();
 }
 
 /// A stall may end so short a session at any time, so all requests are retried.

@@ -121,7 +121,8 @@ impl<'a> Scene<'a> {
             self.see_off(replica);
         }
         for replica in &self.gone {
-            assert!(!replica.complaints().contains("panicked"), "{}", replica.complaints());
+            let log = replica.complaints();
+            assert_eq!(log.find("panicked").map(|at| &log[at..]), None, "{}", replica.id());
             self.history.add_replica(replica);
         }
         self.history.add_log(&self.log);
