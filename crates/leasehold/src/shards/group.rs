@@ -791,7 +791,9 @@ impl Group {
             // A change of the plan must not waste a warm-up. And a successor that is ready must stay, because
             // the leader may have stopped its worker for it (invariant I31).
             if eligibility.taker.is_none() {
-                let keeps_copy = eligibility.is_only_unfit && local.copy.may_stay();
+                // An election that stays would take a paused shard, because no fit member goes first.
+                let keeps_copy =
+                    eligibility.is_only_unfit && local.copy.may_stay() && !view.is_barred(shard, now);
                 local.withdraw_unless(if keeps_copy { Involvement::Warm } else { Involvement::Ready });
             } else if view.is_barred(shard, now) {
                 local.withdraw_unless(Involvement::WarmingUp);

@@ -14,6 +14,7 @@ use tokio::time::sleep;
 const GROUP: Release = Release {
     shards: Some(12),
     keeps_warm: true,
+    pauses: false,
     load: Some(Duration::from_secs(20)),
     source_capacity: usize::MAX,
     move_within: Duration::from_secs(45),
@@ -225,6 +226,28 @@ async fn an_unfit_member_with_copies_leaves_the_shards_of_a_crash_to_a_fit_one()
     sleep(60 * SECOND).await;
     feeds.until_served().await;
     assert_eq!(feeds.served_by("r2"), 12);
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_unfit_member_with_a_copy_does_not_take_a_paused_shard() {
+    let release = Release { shards: Some(1), pauses: true, load: Some(SECOND), ..GROUP };
+    let mut feeds = Feeds::start(2, release).await;
+    let standby = if feeds.served_by("r0") == 1 { "r1" } else { "r0" };
+    feeds.set_fit(standby, false);
+    for id in ["n0", "n1", "n2"] {
+        feeds.add(id, release).await;
+    }
+    for _ in 0..3 {
+        sleep(5 * SECOND).await;
+        feeds.until_served().await;
+        let server = feeds.server_of(0).unwrap();
+        assert_ne!(server, standby);
+        feeds.crash(&server).await;
+    }
+    for _ in 0..60 {
+        sleep(250 * MS).await;
+        assert_eq!(feeds.server_of(0), None, "the shard is paused");
+    }
 }
 
 /// The times cover a quarantine, and the pause in which the member is tried again.

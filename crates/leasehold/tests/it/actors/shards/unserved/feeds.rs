@@ -29,6 +29,7 @@ pub(super) struct Release {
     /// With `None`, the replicas run one election.
     pub(super) shards: Option<u32>,
     pub(super) keeps_warm: bool,
+    pub(super) pauses: bool,
     /// With `None`, each load hangs.
     pub(super) load: Option<Duration>,
     /// How many loads the source serves at full speed.
@@ -117,7 +118,7 @@ impl Feeds {
         let health = Health::new(unfit_rx, |_| Box::pin(async { Ok(()) }));
         let handle = if let Some(count) = release.shards {
             let group = node.shards("feeds", count).crash_witness(true).move_within(release.move_within);
-            let group = group.health(health);
+            let group = group.health(health).pause_after_crashes(release.pauses);
             Handle::Group(group.warm_up(warm_up).keep_warm(release.keeps_warm).lead(work).await.unwrap())
         } else {
             let election = node.election("feed").crash_witness(true).keep_warm(release.keeps_warm);
@@ -126,6 +127,10 @@ impl Feeds {
             Handle::Election(election.await.unwrap())
         };
         self.replicas.insert(id.to_owned(), Replica { node, handle, faults, unfit_tx });
+    }
+
+    pub(super) fn server_of(&self, shard: u32) -> Option<String> {
+        self.record.lock().unwrap().servers.get(&shard).cloned()
     }
 
     pub(super) fn served_by(&self, id: &str) -> usize {
