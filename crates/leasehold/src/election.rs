@@ -61,7 +61,7 @@ use candidate::{CampaignMsg, Candidate, Fitness};
 use flapping::{Changes, Flapping};
 use handoffs::PreferenceCheck;
 use leasehold_core::{
-    Candidacy, EndReason, Fence, LeaseRecord, Message, Predecessor, ReplicaId,
+    Candidacy, EndReason, Fence, LeaseRecord, Message, Moment, Predecessor, ReplicaId,
     backoff::Backoff,
     campaign::Defeat,
     driver::link::backoff,
@@ -175,7 +175,8 @@ pub(crate) struct ElectionState {
     /// Requests from other processes to follow the progress of handoffs, queued until this replica leads.
     early_follow_requests: Vec<Message>,
     /// The leader that waits for its warm-up, and wants to know when this replica is warm.
-    querying_leader: Option<ReplicaId>,
+    /// The time is that of its last query.
+    querying_leader: Option<(ReplicaId, Moment)>,
     /// Identifies this election's subscription to messages from other replicas.
     subscription_id: u64,
     lifecycle: Lifecycle,
@@ -388,8 +389,8 @@ impl ElectionState {
         }
 
         let can_take_over = is_warm && is_standing_by && self.args.health.is_fit();
-        if can_take_over && let Some(leader) = self.querying_leader.take() {
-            self.succession.waiting_leader = Some(leader.clone());
+        if can_take_over && let Some((leader, asked_at)) = self.querying_leader.take() {
+            self.succession.waiting_leader = Some((leader.clone(), asked_at));
             warmth_query::send(&self.args.ctx, &self.args.options.name, leader, warmth_query::REPLY);
         }
     }

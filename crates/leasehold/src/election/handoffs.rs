@@ -77,7 +77,7 @@ impl ElectionState {
             }
             follow::FOLLOW => follow::decode(&message).map(|()| self.on_follow_request(&message)),
             warmth_query::QUERY => {
-                self.querying_leader = Some(message.from);
+                self.querying_leader = Some((message.from, self.args.ctx.now()));
                 return false;
             }
             warmth_query::REPLY => {

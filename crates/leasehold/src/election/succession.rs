@@ -35,6 +35,8 @@ use tokio::time::sleep;
 
 /// How often a successor that is shutting down checks that another candidate remains to take over from it.
 const ROSTER_POLL_INTERVAL: Duration = Duration::from_millis(250);
+/// For how long a query shows that its leader waits for its warm-up. A leader that still waits asks again.
+const QUERY_LIFETIME: Duration = Duration::from_secs(10);
 
 /// An input for a [`Succession`]. It arrives through the election's mailbox.
 #[derive(Debug)]
@@ -68,7 +70,8 @@ pub(super) struct Succession {
     alarm: Alarm,
     proposer: Option<Proposer>,
     /// The leader that waits for its warm-up, and was told since its last proposal that this replica is warm.
-    pub(super) waiting_leader: Option<ReplicaId>,
+    /// The time is that of its query.
+    pub(super) waiting_leader: Option<(ReplicaId, Moment)>,
     /// How long this replica should lead after the takeover before it yields to a higher priority.
     stay: Duration,
     /// The span of the worker's start, from the grant until the worker has started.
@@ -321,7 +324,9 @@ impl Succession {
         self.is_acquiring = false;
         // A fit replica declines around an outage only so that running work stays where it is.
         let proposer = self.proposer.as_ref().map(|proposer| &proposer.replica);
-        let is_leader_waiting = self.waiting_leader.take().is_some_and(|leader| Some(&leader) == proposer);
+        let is_leader_waiting = self.waiting_leader.take().is_some_and(|(leader, asked_at)| {
+            Some(&leader) == proposer && self.ctx.now().since(asked_at) < QUERY_LIFETIME
+        });
         let reason =
             if is_leader_waiting { self.health.unfit_reason() } else { self.health.decline_reason() };
         if let Some(why) = reason {

@@ -214,6 +214,17 @@ async fn a_leader_that_is_cut_off_hands_over() {
 
 #[tokio::test(start_paused = true)]
 async fn a_warm_replica_that_has_just_recovered_takes_over_from_a_leader_that_waits() {
+    assert!(takes_over_after_recovery(Duration::ZERO).await, "I35");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_warm_replica_that_has_just_recovered_declines_a_leader_that_no_longer_waits() {
+    assert!(!takes_over_after_recovery(40 * SECOND).await);
+}
+
+/// The resource of a warm replica recovers `delay` after a leader has begun to wait for a warm-up of 20 s.
+/// Returns whether that replica leads soon afterwards.
+async fn takes_over_after_recovery(delay: Duration) -> bool {
     let stage = Stage::new();
     let server = Device::default();
     let join = async |id: &str, device: Device| {
@@ -235,7 +246,17 @@ async fn a_warm_replica_that_has_just_recovered_takes_over_from_a_leader_that_wa
     let _ = leaver.shutdown(SECOND).await;
     let (_node, cold) = join("cold", server.new_client()).await;
     leads(&cold).await;
+    sleep(delay).await;
     device.set_fault(Fault::None);
     sleep(5 * SECOND).await;
-    assert!(warm.leading().is_some(), "I35");
+    if !delay.is_zero() {
+        // It has replied by the time of the next outage.
+        sleep(30 * SECOND).await;
+        device.set_fault(Fault::Refuses);
+        sleep(9 * SECOND).await;
+        device.set_fault(Fault::None);
+        sleep(5 * SECOND).await;
+        cold.hand_off(To::Anyone, 2 * SECOND, "its worker runs by now").await.unwrap();
+    }
+    warm.leading().is_some()
 }
