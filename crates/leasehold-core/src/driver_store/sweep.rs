@@ -361,9 +361,13 @@ impl Sweep<'_> {
             marks => marks?,
         };
         for (key, entry) in marks {
-            if let Ok(entry) = entry
-                && self.shared.accepted_fence(Some(&entry), &key).is_ok_and(|fence| fence <= self.forgotten)
-            {
+            let entry = match entry {
+                Ok(entry) => entry,
+                Err(error) if error.is_unreadable() || *error.kind() == StoreErrorKind::Denied => continue,
+                // The request has failed. If the lease went now, no later sweep would remove this mark.
+                Err(error) => return Err(error),
+            };
+            if self.shared.accepted_fence(Some(&entry), &key).is_ok_and(|fence| fence <= self.forgotten) {
                 let group = key.group.clone();
                 removals.entry(group).or_default().push(Swap::delete(key, condition_of(Some(&entry))));
             }

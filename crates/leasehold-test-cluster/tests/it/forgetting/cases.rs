@@ -240,6 +240,20 @@ async fn the_marks_of_a_name_go_with_it_and_its_old_tokens_stay_refused() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn marks_that_a_sweep_could_not_read_go_with_a_later_one() {
+    let server = Server::start(Tokens::Counted).await;
+    let store = server.connect();
+    let claim = hold(&store, "order", Some(TIME)).await;
+    assert_eq!(store.admit(&disk(), &claim.name, claim.fence).await, Admit::Accepted);
+    server.fails_marks.store(true, Relaxed);
+    sleep(3 * TIME).await;
+    server.fails_marks.store(false, Relaxed);
+    sleep(2 * TIME).await;
+    assert_eq!(server.names(Collection::Lease).await, [""; 0]);
+    assert_eq!(server.names(Collection::FenceMark).await, ["leasehold"; 2]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_mark_that_arrives_after_a_higher_one_was_forgotten_is_not_accepted() {
     for tokens in BOTH {
         let server = Server::start(tokens).await;

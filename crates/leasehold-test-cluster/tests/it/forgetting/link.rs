@@ -2,7 +2,7 @@
 
 use crate::MS;
 use leasehold::store::{
-    Capabilities, DriverStore, Finding, Reach, TokioClock,
+    Capabilities, DriverStore, Finding, Reach, StoreErrorKind, TokioClock,
     driver::{
         Collection, Driver, DriverError, Found, Key, Listed, Pages, Selection, Swap, Swapped, pages_by_keys,
     },
@@ -37,6 +37,8 @@ pub(super) struct Server {
     pub(super) page_time: (Duration, Duration),
     /// The number of entries in each page that was read.
     pub(super) pages: Arc<Mutex<Vec<usize>>>,
+    /// Whether a listing of all marks has an error for each entry, as on Redis after a failed request.
+    pub(super) fails_marks: Arc<AtomicBool>,
 }
 
 impl Server {
@@ -55,6 +57,7 @@ impl Server {
             listings: Arc::default(),
             page_time: Default::default(),
             pages: Arc::default(),
+            fails_marks: Arc::default(),
         }
     }
 
@@ -144,7 +147,14 @@ impl Driver for Link {
             self.server.listings.fetch_add(1, Relaxed);
             sleep(self.server.listing_time).await;
         }
-        self.server.memory.list(collection, selection).await
+        let mut listed = self.server.memory.list(collection, selection).await?;
+        let lists_all_marks = collection == Collection::FenceMark && selection == Selection::Prefix("");
+        if lists_all_marks && self.server.fails_marks.load(Relaxed) {
+            for (_, entry) in &mut listed {
+                *entry = Err(DriverError::refused(StoreErrorKind::Unreachable));
+            }
+        }
+        Ok(listed)
     }
 
     fn pages<'a>(&'a self, collection: Collection, prefix: &'a str) -> Pages<'a> {
