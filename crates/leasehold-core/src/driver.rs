@@ -155,6 +155,19 @@ pub trait Driver: Send + Sync + fmt::Debug + 'static {
         selection: Selection<'_>,
     ) -> impl Future<Output = Result<Listed, DriverError>> + Send;
 
+    /// Lists entries as [`list`](Self::list) does, and reads one more. The default sends two requests at
+    /// once. A store that counts its tokens needs both answers for a new name, and may save a request here.
+    #[doc(hidden)]
+    fn list_and_get(
+        &self,
+        collection: Collection,
+        selection: Selection<'_>,
+        key: &Key,
+    ) -> impl Future<Output = (Result<Listed, DriverError>, Found)> + Send {
+        let found = async { self.get(std::slice::from_ref(key)).await.pop().unwrap_or(Ok(None)) };
+        futures_util::future::join(self.list(collection, selection), found)
+    }
+
     /// Returns the entries of a [permanent](Collection::is_permanent) collection whose groups begin with
     /// `prefix`, if possible in the order of their groups. An entry that exists throughout the listing is
     /// listed once, even if others are removed between two pages. The default is one page.

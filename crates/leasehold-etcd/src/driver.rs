@@ -22,7 +22,7 @@ use crate::{
     subscription::EtcdSubscription,
 };
 use futures_util::{
-    StreamExt, TryFutureExt,
+    FutureExt, StreamExt, TryFutureExt,
     future::{join, try_join},
     stream,
 };
@@ -583,6 +583,31 @@ impl Driver for EtcdDriver {
             .await
             .map_err(no_effect_error)?;
         Ok(self.resolve_entries(answer.kvs).await)
+    }
+
+    async fn list_and_get(
+        &self,
+        collection: Collection,
+        selection: Selection<'_>,
+        key: &Key,
+    ) -> (Result<Listed, DriverError>, Found) {
+        let ranges = [self.keys.range_of_selection(collection, selection), self.keys.entry(key)];
+        let reads = Txn { success: ranges.map(Operation::range).into(), ..Txn::default() };
+        match self.link.call(reads).await {
+            Ok(answer) => {
+                let mut ranges = answer.responses.into_iter().filter_map(|response| response.range);
+                let [listed, found] = std::array::from_fn(|_| ranges.next().unwrap_or_default().kvs);
+                join(self.resolve_entries(listed).map(Ok), self.resolve_entry(key, &found)).await
+            }
+            // The user may have the right to only one range. And a full server may refuse any transaction.
+            Err(failure) if failure.is_denial() || failure.is_full() => {
+                join(self.list(collection, selection), self.read(key)).await
+            }
+            Err(failure) => {
+                let error = no_effect_error(failure);
+                (Err(error.clone()), Err(error))
+            }
+        }
     }
 
     fn pages<'a>(&'a self, collection: Collection, prefix: &'a str) -> Pages<'a> {

@@ -56,7 +56,7 @@ impl Request for Txn {
     const PATH: &'static str = "/etcdserverpb.KV/Txn";
 
     fn is_repeatable(&self) -> bool {
-        false
+        self.compare.is_empty() && self.success.iter().all(|operation| operation.range.is_some())
     }
 
     fn header(response: &TxnResponse) -> Option<Header> {

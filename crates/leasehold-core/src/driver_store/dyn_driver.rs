@@ -26,6 +26,12 @@ pub(super) trait DynDriver: Send + Sync + fmt::Debug {
     fn attachment<'a>(&'a self, key: &'a Key) -> DriverFuture<'a, Option<Arc<[u8]>>>;
     fn compare_and_swap<'a>(&'a self, swaps: &'a [Swap]) -> BoxFuture<'a, Vec<Result<Swapped, DriverError>>>;
     fn list<'a>(&'a self, collection: Collection, selection: Selection<'a>) -> DriverFuture<'a, Listed>;
+    fn list_and_get<'a>(
+        &'a self,
+        collection: Collection,
+        selection: Selection<'a>,
+        key: &'a Key,
+    ) -> BoxFuture<'a, (Result<Listed, DriverError>, Found)>;
     fn pages<'a>(&'a self, collection: Collection, prefix: &'a str) -> Pages<'a>;
     fn list_groups<'a>(
         &'a self,
@@ -84,6 +90,15 @@ impl<D: Driver> DynDriver for D {
 
     fn list<'a>(&'a self, collection: Collection, selection: Selection<'a>) -> DriverFuture<'a, Listed> {
         Box::pin(Driver::list(self, collection, selection))
+    }
+
+    fn list_and_get<'a>(
+        &'a self,
+        collection: Collection,
+        selection: Selection<'a>,
+        key: &'a Key,
+    ) -> BoxFuture<'a, (Result<Listed, DriverError>, Found)> {
+        Box::pin(Driver::list_and_get(self, collection, selection, key))
     }
 
     fn pages<'a>(&'a self, collection: Collection, prefix: &'a str) -> Pages<'a> {

@@ -12,7 +12,7 @@ use super::{
 };
 use crate::{
     Admit, BoxFuture, Fence, FenceChecks, GateGuard, LeaseName, ResourceName, Stale, StoreErrorKind, Verb,
-    driver::{Collection, Condition, DriverError, Entry, Key, Liveness, Selection, Swap, Swapped},
+    driver::{Collection, Condition, DriverError, Entry, Key, Listed, Liveness, Swap, Swapped},
 };
 use std::sync::Arc;
 
@@ -223,11 +223,9 @@ impl Shared {
         }
     }
 
-    /// Returns the highest fencing token of a lease that any resource has accepted. Damaged marks do not
-    /// count.
-    pub(super) async fn highest_mark(&self, lease: &LeaseName) -> Result<Option<Fence>, DriverError> {
-        let marks = self.driver.list(Collection::FenceMark, Selection::Group(lease.as_str())).await?;
-        Ok(marks.iter().filter_map(|(key, mark)| self.accepted_fence(mark.as_ref().ok(), key).ok()?).max())
+    /// Returns the highest fencing token that any of these marks has accepted. Damaged marks do not count.
+    pub(super) fn highest_mark(&self, marks: &Listed) -> Option<Fence> {
+        marks.iter().filter_map(|(key, mark)| self.accepted_fence(mark.as_ref().ok(), key).ok()?).max()
     }
 }
 

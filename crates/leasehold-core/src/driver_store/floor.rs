@@ -12,13 +12,12 @@
 use super::{Shared, cache::Snapshot};
 use crate::{
     BootClock, Clock, Fence, LeaseName, Moment, StoreErrorKind, Verb,
-    driver::{Collection, DriverError, Entry, Key},
+    driver::{Collection, DriverError, Entry, Found, Key, Listed, Selection},
     forget,
     format::Format,
     lease::Next,
     sync::lock,
 };
-use futures_util::future::join;
 use serde::{Deserialize, Serialize};
 use std::{
     sync::{Arc, Mutex},
@@ -94,6 +93,11 @@ impl ReadTime {
 pub(super) struct NoFloor(Mutex<Option<ReadTime>>);
 
 impl NoFloor {
+    /// Returns the time of the finding, if the present request may reuse it.
+    fn recent_finding(&self) -> Option<ReadTime> {
+        lock(&self.0).filter(|read_time| read_time.elapsed() < REUSE && forget::time().is_none())
+    }
+
     pub(super) fn clear(&self) {
         *lock(&self.0) = None;
     }
@@ -109,22 +113,36 @@ impl Shared {
 
     /// Reads the floor, unless the store had none a moment ago.
     async fn read_floor(&self) -> Result<(Floor, ReadTime), DriverError> {
-        let last_read = *lock(&self.no_floor.0);
-        if let Some(read_time) = last_read
-            && read_time.elapsed() < REUSE
-            && forget::time().is_none()
-        {
+        if let Some(read_time) = self.no_floor.recent_finding() {
             return Ok((Floor::default(), read_time));
         }
-
         let read_time = ReadTime::now();
-        let entry = match self.find(&Floor::key()).await {
+        Ok((self.on_floor_read(self.find(&Floor::key()).await, read_time)?, read_time))
+    }
+
+    /// Like [`read_floor`](Self::read_floor), and lists the marks of a lease in the same request.
+    async fn read_floor_and_marks(&self, name: &LeaseName) -> Result<(Floor, ReadTime, Listed), DriverError> {
+        let group = Selection::Group(name.as_str());
+        let no_effect = |error: DriverError| error.with_unknown(false);
+        if let Some(read_time) = self.no_floor.recent_finding() {
+            let marks = self.driver.list(Collection::FenceMark, group).await.map_err(no_effect)?;
+            return Ok((Floor::default(), read_time, marks));
+        }
+        let read_time = ReadTime::now();
+        let (marks, found) = self.driver.list_and_get(Collection::FenceMark, group, &Floor::key()).await;
+        let marks = marks.map_err(no_effect)?;
+        Ok((self.on_floor_read(found, read_time)?, read_time, marks))
+    }
+
+    /// Parses the answer to a read of the floor, and remembers whether there is none.
+    fn on_floor_read(&self, found: Found, read_time: ReadTime) -> Result<Floor, DriverError> {
+        let entry = match found {
             // Credentials that are limited to single leases cannot read the floor, and must keep working.
             Err(error) if *error.kind() == StoreErrorKind::Denied && forget::time().is_none() => None,
             entry => entry.map_err(|error| error.with_unknown(false))?,
         };
         *lock(&self.no_floor.0) = entry.is_none().then_some(read_time);
-        Ok((self.parse_floor(entry.as_ref())?, read_time))
+        self.parse_floor(entry.as_ref())
     }
 
     /// Returns whether a lease with this token may have been forgotten.
@@ -158,15 +176,16 @@ impl Shared {
         name: &LeaseName,
         snapshot: &mut Snapshot,
     ) -> Result<ReadTime, DriverError> {
-        let has_entry = snapshot.version.is_some();
-        // The entry may have been deleted by hand, so only the marks show how high the counter was.
-        let highest_mark = async { if has_entry { Ok(None) } else { self.highest_mark(name).await } };
-        let (highest_mark, floor) = join(highest_mark, self.read_floor()).await;
-        let highest_mark = highest_mark.map_err(|error| error.with_unknown(false))?;
-        let (floor, read_time) = floor?;
+        let (floor, read_time, marks) = if snapshot.version.is_some() {
+            let (floor, read_time) = self.read_floor().await?;
+            (floor, read_time, Listed::new())
+        } else {
+            // The entry may have been deleted by hand, so only the marks show how high the counter was.
+            self.read_floor_and_marks(name).await?
+        };
 
         let lease = Arc::make_mut(&mut snapshot.lease);
-        lease.fence = lease.fence.max(highest_mark);
+        lease.fence = lease.fence.max(self.highest_mark(&marks));
         lease.set_floor(floor.floor);
         Ok(read_time)
     }

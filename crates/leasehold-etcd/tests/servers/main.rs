@@ -33,6 +33,7 @@ async fn on_a_plain_server_all_cases_hold() {
         requests::a_turn_in_a_line_costs_ten_requests_and_no_new_etcd_lease(&server),
         requests::a_candidacy_inherits_only_an_unused_etcd_lease_of_its_length(&server),
         requests::a_claim_reuses_the_etcd_lease_of_any_released_name_but_of_no_held_one(&server),
+        requests::the_marks_of_a_new_name_and_the_floor_are_read_in_one_request(&server),
         requests::the_opening_checks_share_a_round_trip(&server),
         access::a_login_is_left_out_where_there_is_no_authentication(&server),
         doctor::a_usual_cluster_keeps_short_leases(&server),

@@ -162,6 +162,18 @@ pub(crate) async fn a_claim_reuses_the_etcd_lease_of_any_released_name_but_of_no
     assert_eq!(calls(server, "LeaseGrant") - before, 2);
 }
 
+pub(crate) async fn the_marks_of_a_new_name_and_the_floor_are_read_in_one_request(server: &EtcdServer) {
+    let store = open_at(server, "sparse").await;
+    let before = ["Range", "Txn"].map(|method| calls(server, method));
+    win(&store, "order").await;
+    let after = ["Range", "Txn"].map(|method| calls(server, method));
+    assert_eq!(
+        [after[0] - before[0], after[1] - before[1]],
+        [1, 2],
+        "the lease's read, that one, and the write"
+    );
+}
+
 pub(crate) async fn the_opening_checks_share_a_round_trip(server: &EtcdServer) {
     let proxy = Proxy::start(server.addr()).await.unwrap();
     let before = calls(server, "Range");

@@ -139,6 +139,17 @@ impl Driver for Server {
         self.queue.driver.list(collection, selection).await
     }
 
+    /// One request, as on etcd, which is the only server that counts its tokens.
+    async fn list_and_get(
+        &self,
+        collection: Collection,
+        selection: Selection<'_>,
+        key: &Key,
+    ) -> (Result<Listed, DriverError>, Found) {
+        let listed = self.list(collection, selection).await;
+        (listed, self.queue.driver.get(std::slice::from_ref(key)).await.remove(0))
+    }
+
     async fn subscribe(&self) -> Result<MeteredSubscription, DriverError> {
         self.queue.subscribe().await
     }
