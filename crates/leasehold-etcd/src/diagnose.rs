@@ -8,7 +8,10 @@ use crate::{
     rpc::{Authenticate, LeaseGrant, LeaseRevoke, Range, Status, StatusResponse},
 };
 use leasehold_core::{Finding, Severity, driver::address::Host};
-use std::sync::Arc;
+use std::sync::{
+    Arc,
+    atomic::{AtomicBool, Ordering},
+};
 
 /// A bug in one release line of etcd.
 struct KnownBug {
@@ -68,13 +71,31 @@ pub(crate) async fn findings(link: &Link, config: &Config) -> Result<Vec<Finding
 }
 
 /// Checks the members in the background, and logs the findings above `Info`. Runs when a store is opened.
-pub(crate) fn warn(link: Arc<Link>, config: &Config) {
+///
+/// Sets `may_batch_reads` if every member [survives a cancelled transaction](survives_cancelled_reads).
+pub(crate) fn warn(link: Arc<Link>, config: &Config, may_batch_reads: Arc<AtomicBool>) {
     let config = config.clone();
     tokio::spawn(async move {
-        for finding in check_members(&config, &link.call_each(Status {}).await) {
+        let answers = link.call_each(Status {}).await;
+        may_batch_reads.store(answers.iter().all(survives_cancelled_reads), Ordering::Relaxed);
+        for finding in check_members(&config, &answers) {
             finding.log(&config.address());
         }
     });
+}
+
+/// Returns whether a member is known to survive a read-only transaction that its client cancels. Before
+/// 3.4.23 and 3.5.7, that can end it with a panic.
+fn survives_cancelled_reads(status: &Result<StatusResponse, Failure>) -> bool {
+    let version = status.as_ref().map(|status| parse_version(&status.version));
+    matches!(version, Ok((3, 4, 23..) | (3, 5, 7..) | (3, 6.., _) | (4.., _, _)))
+}
+
+/// Returns the major, minor and patch number of a version. A missing one is 0.
+fn parse_version(version: &str) -> (u32, u32, u32) {
+    let mut numbers = version.split(['.', '-']).map_while(|number| number.parse().ok());
+    let mut next = || numbers.next().unwrap_or(0);
+    (next(), next(), next())
 }
 
 /// Checks the status of each member. `answers` is in the order of `config.members`.
@@ -141,10 +162,7 @@ fn check_member(member: &Host, status: &StatusResponse) -> Vec<Finding> {
 
 /// Checks whether a version, such as `3.5.12` or `3.6.0-rc.1`, has one of the [`KNOWN_BUGS`].
 fn check_version(member: &Host, version: &str) -> Option<Finding> {
-    let mut numbers = version.split(['.', '-']).map_while(|number| number.parse::<u32>().ok());
-    let major = numbers.next().unwrap_or(0);
-    let minor = numbers.next().unwrap_or(0);
-    let patch = numbers.next().unwrap_or(0);
+    let (major, minor, patch) = parse_version(version);
     let KnownBug { fixed_in, severity, description, .. } =
         KNOWN_BUGS.iter().find(|bug| bug.release_line == (major, minor) && patch < bug.fixed_in)?;
     let text =
@@ -234,6 +252,19 @@ mod tests {
             StatusResponse { version: version.to_owned(), leader, errors, ..StatusResponse::default() };
         let member = Host { name: "h".to_owned(), port: 1 };
         check_member(&member, &status).iter().map(|finding| (finding.severity, finding.code)).collect()
+    }
+
+    #[test]
+    fn reads_are_batched_only_for_a_member_that_survives_their_cancellation() {
+        let survives = |version: &str| {
+            survives_cancelled_reads(&Ok(StatusResponse {
+                version: version.to_owned(),
+                ..StatusResponse::default()
+            }))
+        };
+        assert!(["3.4.23", "3.5.7", "3.6.0-rc.1", "4.0.0"].into_iter().all(survives));
+        assert!(!["3.4.22", "3.5.0", "3.5.6", ""].into_iter().any(survives));
+        assert!(!survives_cancelled_reads(&Err(Failure::timeout(MIN_TTL))));
     }
 
     #[test]

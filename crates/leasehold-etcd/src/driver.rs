@@ -35,7 +35,15 @@ use leasehold_core::{
         page_size, pages_by_cursor, renewal_patience,
     },
 };
-use std::{collections::HashMap, fmt, sync::Arc, time::Duration};
+use std::{
+    collections::HashMap,
+    fmt,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
+};
 
 /// How many requests of one call are in progress at once.
 const MAX_CONCURRENT_REQUESTS: usize = 128;
@@ -51,6 +59,8 @@ pub struct EtcdDriver {
     config: Config,
     address: String,
     capabilities: Capabilities,
+    /// Whether all members are known to survive a read-only transaction that is cancelled.
+    may_batch_reads: Arc<AtomicBool>,
 }
 
 /// The result of the requests that precede the transaction of a put.
@@ -591,6 +601,10 @@ impl Driver for EtcdDriver {
         selection: Selection<'_>,
         key: &Key,
     ) -> (Result<Listed, DriverError>, Found) {
+        let separately = || join(self.list(collection, selection), self.read(key));
+        if !self.may_batch_reads.load(Ordering::Relaxed) {
+            return separately().await;
+        }
         let ranges = [self.keys.range_of_selection(collection, selection), self.keys.entry(key)];
         let reads = Txn { success: ranges.map(Operation::range).into(), ..Txn::default() };
         match self.link.call(reads).await {
@@ -600,9 +614,7 @@ impl Driver for EtcdDriver {
                 join(self.resolve_entries(listed).map(Ok), self.resolve_entry(key, &found)).await
             }
             // The user may have the right to only one range. And a full server may refuse any transaction.
-            Err(failure) if failure.is_denial() || failure.is_full() => {
-                join(self.list(collection, selection), self.read(key)).await
-            }
+            Err(failure) if failure.is_denial() || failure.is_full() => separately().await,
             Err(failure) => {
                 let error = no_effect_error(failure);
                 (Err(error.clone()), Err(error))
@@ -671,9 +683,10 @@ impl Connect for EtcdDriver {
             config: config.clone(),
             address: config.address(),
             capabilities,
+            may_batch_reads: Arc::default(),
         };
         let (_, driver) = Box::pin(try_join(access, leasehold_core::driver::check_layout(driver))).await?;
-        diagnose::warn(link, config);
+        diagnose::warn(link, config, driver.may_batch_reads.clone());
         Ok(driver)
     }
 }

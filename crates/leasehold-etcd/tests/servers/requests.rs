@@ -3,13 +3,13 @@
 use crate::common::{eventually, lease, number, open, open_at, release, request, win, won};
 use leasehold_core::{
     AcquireRequest, LeaseState, LeaseStore, Roster, Scope,
-    driver::{Condition, Driver, Key, Swap, Swapped},
+    driver::{Collection, Condition, Driver, Key, Selection, Swap, Swapped},
 };
 use leasehold_testkit::{
     Proxy,
     etcd::EtcdServer,
     faults::Direction,
-    steps::{TTL, candidacy, requests_of_a_turn, until},
+    steps::{PATIENCE, TTL, candidacy, requests_of_a_turn, until},
 };
 use std::{
     io::{Read, Write},
@@ -164,6 +164,15 @@ pub(crate) async fn a_claim_reuses_the_etcd_lease_of_any_released_name_but_of_no
 
 pub(crate) async fn the_marks_of_a_new_name_and_the_floor_are_read_in_one_request(server: &EtcdServer) {
     let store = open_at(server, "sparse").await;
+    // Reads are sent separately until the store has learned the server's version.
+    let transactions = calls(server, "Txn");
+    let key = Key::new(Collection::FenceMark, "other", "resource");
+    let batching = async {
+        while calls(server, "Txn") == transactions {
+            store.driver().list_and_get(key.collection, Selection::Group("other"), &key).await.0.unwrap();
+        }
+    };
+    tokio::time::timeout(PATIENCE, batching).await.unwrap();
     let before = ["Range", "Txn"].map(|method| calls(server, method));
     win(&store, "order").await;
     let after = ["Range", "Txn"].map(|method| calls(server, method));
