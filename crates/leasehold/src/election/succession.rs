@@ -35,8 +35,6 @@ use tokio::time::sleep;
 
 /// How often a successor that is shutting down checks that another candidate remains to take over from it.
 const ROSTER_POLL_INTERVAL: Duration = Duration::from_millis(250);
-/// For how long a query shows that its leader waits for its warm-up. A leader that still waits asks again.
-const QUERY_LIFETIME: Duration = Duration::from_secs(10);
 
 /// An input for a [`Succession`]. It arrives through the election's mailbox.
 #[derive(Debug)]
@@ -325,7 +323,8 @@ impl Succession {
         // A fit replica declines around an outage only so that running work stays where it is.
         let proposer = self.proposer.as_ref().map(|proposer| &proposer.replica);
         let is_leader_waiting = self.waiting_leader.take().is_some_and(|(leader, asked_at)| {
-            Some(&leader) == proposer && self.ctx.now().since(asked_at) < QUERY_LIFETIME
+            Some(&leader) == proposer
+                && self.ctx.now().since(asked_at) < super::warmth_query::lifetime(self.ctx.stride())
         });
         let reason =
             if is_leader_waiting { self.health.unfit_reason() } else { self.health.decline_reason() };

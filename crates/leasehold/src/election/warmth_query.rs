@@ -14,6 +14,14 @@ pub(super) const REPLY: &str = "warmth-reply";
 /// The query is repeated, because messages get lost and candidates join. The pause grows within this range.
 const MIN_INTERVAL: Duration = Duration::from_millis(500);
 const MAX_INTERVAL: Duration = Duration::from_secs(4);
+/// The [`lifetime`] of a query on a store that delivers messages at once.
+const MIN_LIFETIME: Duration = Duration::from_secs(10);
+
+/// Returns for how long a query shows that its leader waits for its warm-up. The next query may take one
+/// `stride`, and the reply and the proposal another.
+pub(super) fn lifetime(stride: Duration) -> Duration {
+    MIN_LIFETIME + stride * 2
+}
 
 /// Queries the other candidates for `lease` again and again. Never returns.
 pub(super) async fn repeat(ctx: Context, lease: LeaseName) {
@@ -37,4 +45,12 @@ pub(super) fn send(ctx: &Context, lease: &LeaseName, to: ReplicaId, kind: &str) 
         trace: TraceContext::NONE,
     };
     let _ = ctx.messenger.cast(MessengerMsg::Send { to, message });
+}
+
+#[test]
+fn a_query_outlasts_the_reply_and_the_proposal_on_a_store_that_polls() {
+    for poll in [0, 5, 30, 50].map(Duration::from_secs) {
+        let stride = poll * 2;
+        assert!(lifetime(stride) > MAX_INTERVAL.max(stride) + poll * 2, "{poll:?}");
+    }
 }
