@@ -6,7 +6,7 @@ use std::{io::Write, sync::LazyLock, time::Duration};
 /// A Lua script whose text never changes. All values are passed as `KEYS` and `ARGV`.
 #[derive(Debug)]
 pub(crate) struct Script {
-    text: &'static str,
+    text: String,
     hash: String,
     /// The script's position in the Lua table of [`BATCH`], counted from 1; `None` if it is never batched.
     batch_index: Option<u8>,
@@ -81,8 +81,12 @@ const MAX_BATCHED_BYTES: usize = 4_096;
 const SCRIPT_HEADER_WORDS: usize = 3;
 
 impl Script {
-    fn new(text: &'static str, batch_index: Option<u8>, access: Access) -> Self {
-        Self { text, hash: redis::Script::new(text).get_hash().to_owned(), batch_index, access }
+    /// Drops indentation and comment lines, because every caller that meets `NOSCRIPT` sends the text. So
+    /// `source` must have no string or comment that spans lines.
+    fn new(source: &str, batch_index: Option<u8>, access: Access) -> Self {
+        let lines = source.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with("--"));
+        let text = lines.collect::<Vec<_>>().join("\n");
+        Self { hash: redis::Script::new(&text).get_hash().to_owned(), text, batch_index, access }
     }
 
     /// Starts a call of the script, to which the caller adds the arguments. In a Cluster, all keys must have
@@ -159,7 +163,7 @@ impl Request {
     pub(crate) fn with_text(&self) -> Cmd {
         let Some(script) = self.script else { return self.cmd.clone() };
         let mut cmd = redis::cmd("EVAL");
-        cmd.arg(script.text);
+        cmd.arg(&script.text);
         cmd.arg(self.key_count);
         for word in self.words() {
             cmd.arg(word);

@@ -60,7 +60,7 @@ impl Client {
             (Err(error), _) => vec![BatchOutcome::Finished(Err(error.with_unknown(false))); requests.len()],
             // A single request needs neither a combined script nor a probe for shards.
             (Ok(()), [request]) => vec![BatchOutcome::Finished(self.execute_alone(request.clone()).await)],
-            (Ok(()), _) if self.may_combine() => self.execute_batch(&requests).await,
+            (Ok(()), _) if self.may_combine(requests.len()) => self.execute_batch(&requests).await,
             // The keys may be on different servers, so each caller sends its own request.
             (Ok(()), _) => vec![BatchOutcome::NotExecuted; requests.len()],
         };

@@ -7,6 +7,10 @@
 //! A *probe* finds that out by reading one key through many scripts. It takes more commands than a
 //! short-lived process otherwise sends, and some services bill by the command. So a connection is probed only
 //! when a request first depends on the result, and after a timeout, only if a request cannot do without it.
+//!
+//! A probe passes no admission, and all nodes begin to batch at the same peak. So it advances in *steps* of
+//! one round trip: a batch adds only as many scripts as it has requests, and a caller that waits for the
+//! result sends all the rest.
 
 use super::{Client, Connection, ConnectionFailure, is_dropped_in_flight};
 use crate::{
@@ -31,19 +35,22 @@ const PROBE_KEY_COUNT: usize = 64;
 /// The TTL of the probe's key, in case the connection ends before the key is deleted.
 const PROBE_TTL_MS: u32 = 60_000;
 
-/// The shared result of a probe. It is an error only if the connection was lost or has timed out.
+/// The shared result of a step. It is an error only if the connection was lost or has timed out.
 type ProbeResult = Shared<oneshot::Receiver<Result<(), RedisError>>>;
 
 /// A running or finished probe.
 pub(super) struct Probe {
     /// The generation of the probed connection.
     generation: u64,
+    /// The result of the latest step.
     result: ProbeResult,
-    /// Whether the probe has ended without an error.
-    has_ended: bool,
+    /// How many of the probe's scripts are done. All count as done once the rest can show nothing new.
+    done: usize,
+    /// How many will be done after the latest step.
+    goal: usize,
 }
 
-/// What a probe has found behind the address.
+/// What a step has found behind the address.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Topology {
     OneServer,
@@ -93,7 +100,8 @@ impl Client {
     /// Whether the probe of the current connection has ended.
     fn is_probed(&self) -> bool {
         let state = self.lock();
-        state.probe.as_ref().is_some_and(|probe| probe.generation == state.generation && probe.has_ended)
+        let probe = state.probe.as_ref();
+        probe.is_some_and(|probe| probe.generation == state.generation && probe.done == PROBE_KEY_COUNT)
     }
 
     /// Whether a timeout is so recent that the server, or the way to it, is probably still overloaded. Each
@@ -105,8 +113,8 @@ impl Client {
 
     /// Returns whether the requests of a batch may share one script, which must reach all their keys.
     ///
-    /// This starts the probe, but the requests go singly until it has ended, so that a slow probe delays none.
-    pub(super) fn may_combine(&self) -> bool {
+    /// This advances the probe. The requests go singly until it has ended, so that a slow probe delays none.
+    pub(super) fn may_combine(&self, request_count: usize) -> bool {
         if self.has_slots() || self.has_sentinels() || self.is_probed() {
             return self.is_one_server();
         }
@@ -114,7 +122,7 @@ impl Client {
         if let Some((connection, generation)) = connection
             && !self.is_probing_paused()
         {
-            drop(self.get_or_start_probe(connection, generation));
+            drop(self.advance_probe(connection, generation, request_count));
         }
         false
     }
@@ -158,7 +166,7 @@ impl Client {
         loop {
             let (connection, generation) =
                 self.connection().await.map_err(|error| error.with_unknown(false))?;
-            let probe = self.get_or_start_probe(connection, generation);
+            let probe = self.advance_probe(connection, generation, PROBE_KEY_COUNT);
             let limit = doubt_after.unwrap_or_else(|| self.config().limits.renewal_patience());
             if is_renewal() {
                 let is_late = timeout(limit, probe.clone()).await.is_err();
@@ -180,12 +188,16 @@ impl Client {
         }
     }
 
-    /// Returns the probe of this connection, and starts it if necessary. All callers share it, and it
-    /// continues if they stop waiting.
-    fn get_or_start_probe(&self, mut connection: Connection, generation: u64) -> ProbeResult {
+    /// Returns a step of this connection's probe, and starts one of up to `script_count` scripts if necessary.
+    /// All callers share it, and it continues if they stop waiting.
+    fn advance_probe(&self, mut connection: Connection, generation: u64, script_count: usize) -> ProbeResult {
         let mut state = self.lock();
-        if let Some(probe) = &state.probe
-            && probe.generation >= generation
+        let probe = state.probe.as_ref().filter(|probe| probe.generation == generation);
+        let done = probe.map_or(0, |probe| probe.done);
+        let goal = (done + script_count).min(PROBE_KEY_COUNT);
+        // Only the last step overtakes a running one, so that a caller waits for one round trip.
+        if let Some(probe) = probe
+            && (probe.goal == PROBE_KEY_COUNT || (done < probe.goal && goal < PROBE_KEY_COUNT))
         {
             return probe.result.clone();
         }
@@ -194,13 +206,14 @@ impl Client {
         let (result_tx, result_rx) = oneshot::channel();
         connection.apply_limits(&self.config().limits);
         state.spawn(async move {
-            let result = client.run_probe(connection).await;
+            let result = client.run_step(connection, done, goal).await;
             match &result {
-                Ok(()) => {
+                Ok(done) => {
                     if let Some(probe) = &mut client.lock().probe
                         && probe.generation == generation
                     {
-                        probe.has_ended = true;
+                        probe.done = probe.done.max(*done);
+                        probe.goal = probe.goal.max(*done);
                     }
                 }
                 Err(error) if error.is_timeout() => {
@@ -210,28 +223,36 @@ impl Client {
                 }
                 Err(_) => client.abandon_connection(generation, ConnectionFailure::Unresponsive),
             }
-            result_tx.send(result).ok();
+            result_tx.send(result.map(drop)).ok();
         });
         let result = result_rx.shared();
-        state.probe = Some(Probe { generation, result: result.clone(), has_ended: false });
+        if generation == state.generation {
+            state.probe = Some(Probe { generation, result: result.clone(), done, goal });
+        }
         result
     }
 
-    /// Probes the server, and records the result. An inconclusive probe keeps the result of an earlier
-    /// connection.
-    async fn run_probe(&self, connection: Connection) -> Result<(), RedisError> {
+    /// Sends the scripts from `done` to `goal`, records the result, and returns how many are done then. An
+    /// inconclusive probe keeps the result of an earlier connection.
+    async fn run_step(&self, connection: Connection, done: usize, goal: usize) -> Result<usize, RedisError> {
         // With a Cluster or sentinels, the topology is known from the address.
-        let Connection::Server(mut connection, None) = connection else { return Ok(()) };
-        let mut result = self.detect_topology(&mut connection, &self.random_key(), ProbeKey::Temporary).await;
+        let Connection::Server(mut connection, None) = connection else { return Ok(PROBE_KEY_COUNT) };
+        let count = goal - done;
+        let mut result =
+            self.detect_topology(&mut connection, &self.random_key(), ProbeKey::Temporary, count).await;
         if matches!(result, Ok(Topology::Unknown)) {
             // The temporary key is missing, for example because the user may not write. Fall back to the key
             // of the layout version. That is less reliable, because several shards may hold a copy of that
             // key after resharding.
-            result = self.detect_topology(&mut connection, &self.names().layout(), ProbeKey::Existing).await;
+            result = self
+                .detect_topology(&mut connection, &self.names().layout(), ProbeKey::Existing, count)
+                .await;
         }
 
         match result {
             Ok(Topology::Unknown) => {}
+            // So few scripts may all have reached one of several servers.
+            Ok(Topology::OneServer) if goal < PROBE_KEY_COUNT => return Ok(goal),
             Ok(topology) => {
                 self.inner.shards.has_one_server.store(topology == Topology::OneServer, Relaxed);
                 self.inner.shards.has_several_servers.store(topology == Topology::SeveralServers, Relaxed);
@@ -240,23 +261,24 @@ impl Client {
             // A refusal does not fail the caller's request, but may reveal hash slots.
             Err(error) => self.record_cross_slot_error(&error),
         }
-        Ok(())
+        Ok(PROBE_KEY_COUNT)
     }
 
-    /// Reads `key` from many scripts with random first keys, in one round trip. A proxy routes each script by
-    /// its first key, so with several servers, some scripts miss `key`.
+    /// Reads `key` from `count` scripts with random first keys, in one round trip. A proxy routes each script
+    /// by its first key, so with several servers, some scripts miss `key`.
     async fn detect_topology(
         &self,
         connection: &mut MultiplexedConnection,
         key: &str,
         key_kind: ProbeKey,
+        count: usize,
     ) -> Result<Topology, RedisError> {
         let is_temporary = key_kind == ProbeKey::Temporary;
         let mut pipeline = Pipeline::new();
         if is_temporary {
             pipeline.cmd("SET").arg(key).arg(1).arg("PX").arg(PROBE_TTL_MS);
         }
-        for _ in 0..PROBE_KEY_COUNT {
+        for _ in 0..count {
             pipeline.cmd("EVAL").arg(READ_SECOND_KEY).arg(2).arg(self.random_key()).arg(key);
         }
         // The plain read comes last, so that a key that was evicted meanwhile is not taken for one on another
@@ -268,7 +290,7 @@ impl Client {
 
         let answers = connection.send_packed_commands(&pipeline, 0, pipeline.len()).await?;
         // Skip the answers to `SET` and `DEL`.
-        let reads = answers.into_iter().skip(is_temporary.into()).take(PROBE_KEY_COUNT + 1);
+        let reads = answers.into_iter().skip(is_temporary.into()).take(count + 1);
         let mut values = reads.map(Value::extract_error).collect::<Result<Vec<_>, _>>()?;
         let plain_read = values.pop();
         Ok(match plain_read {

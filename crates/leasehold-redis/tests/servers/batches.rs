@@ -54,17 +54,18 @@ async fn a_bad_entry_fails_no_other(flavour: Flavour) {
     let server = Redis::new().flavour(flavour).start().await.unwrap();
     server.cli(&["HSET", "leasehold:{typed 7}:lease", "a", "b"]);
     server.cli(&["SET", "leasehold:{garbled 7}:lease", "garbage"]);
-    let rights = ["~leasehold:[^{]*", "~leasehold:{[^d]*", "~leasehold:{denied?[^7]*", "&*", "+@all"];
+    // The random keys of the probe begin with a hex digit, and must be allowed.
+    let rights = ["~leasehold:[^{]*", "~leasehold:{[^r]*", "~leasehold:{refused?[^7]*", "&*", "+@all"];
     server.cli(&[&["ACL", "SETUSER", "lh", "on", ">pw"], &rights[..]].concat());
     let store = open(&format!("redis://lh:pw@{}", server.addr())).await;
-    win_all(&store, &numbered("probing", 5)).await;
-    for prefix in ["typed", "garbled", "denied"] {
+    store.list("").await.unwrap();
+    for prefix in ["typed", "garbled", "refused"] {
         let mut answers = acquire_all(&store, &numbered(prefix, 50)).await;
         match refused(answers.remove(7)) {
             StoreErrorKind::Corrupt { key, .. } => {
                 assert_eq!(*key, format!("leasehold:{{{prefix} 7}}:lease"));
             }
-            kind => assert_eq!((prefix, kind), ("denied", StoreErrorKind::Denied)),
+            kind => assert_eq!((prefix, kind), ("refused", StoreErrorKind::Denied)),
         }
         assert!(answers.iter().all(|answer| matches!(answer, Acquire::Granted(_))), "{answers:?}");
     }
@@ -90,6 +91,7 @@ async fn a_full_server_grants_nothing_in_a_batch(flavour: Flavour) {
 #[tokio::test]
 async fn a_batch_whose_reply_is_lost_grants_each_lease_once() {
     let (server, proxy, store) = behind_a_proxy(Framing::Resp).await;
+    store.list("").await.unwrap();
     win_all(&store, &numbered("first", 50)).await;
     win_all(&open(&server.url()).await, &["order 7".to_owned()]).await;
     proxy.lose_reply_to(1, "order 49");

@@ -1,11 +1,39 @@
 //! The probe for shards takes 64 scripts, and must not add to an overload.
 
 use crate::common::{
-    PAST_LIMIT, behind_a_proxy, calls, drive_until, drop_held, keep_all, lease, numbered, skip, win_all,
+    PAST_LIMIT, behind_a_proxy, calls, drive_until, drop_held, fresh, keep_all, lease, numbered, round, skip,
+    win_all,
 };
 use leasehold_core::LeaseStore;
 use leasehold_testkit::faults::{Direction, Framing};
 use std::pin::pin;
+
+/// I21: all nodes get their first crowd at the same peak, and their probes would delay the renewals.
+#[tokio::test]
+async fn a_crowd_adds_no_more_scripts_of_the_probe_than_it_has_requests() {
+    let (server, store) = fresh().await;
+    round(&store, "warm").await;
+    let before = calls(&server, "eval");
+    let probed = || calls(&server, "eval") - before;
+    win_all(&store, &numbered("small", 5)).await;
+    assert!((1..=5).contains(&probed()), "{} scripts", probed());
+
+    // Small crowds still complete the probe, and then share their scripts.
+    for crowd in 0..64 {
+        win_all(&store, &numbered(&format!("crowd {crowd}"), 5)).await;
+    }
+    assert_eq!(probed(), 64 + 1, "the probe, and the text of the batch");
+}
+
+#[tokio::test]
+async fn a_caller_that_waits_for_the_probe_sends_only_the_rest() {
+    let (server, store) = fresh().await;
+    round(&store, "warm").await;
+    let before = calls(&server, "eval");
+    let held = win_all(&store, &numbered("held", 10)).await;
+    keep_all(&store, &held).await;
+    assert_eq!(calls(&server, "eval") - before, 64);
+}
 
 #[tokio::test]
 async fn a_timeout_is_not_answered_with_a_probe_until_a_pause_has_passed() {

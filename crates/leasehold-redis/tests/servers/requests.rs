@@ -1,6 +1,6 @@
 //! How many requests and round trips a store needs.
 
-use crate::common::{behind_a_proxy, lease, open, request, won};
+use crate::common::{behind_a_proxy, fresh, lease, open, request, win, won};
 use leasehold_core::{AcquireRequest, LeaseState, LeaseStore, ReleaseOptions, Scope};
 use leasehold_testkit::{
     faults::Framing,
@@ -36,6 +36,17 @@ async fn a_watcher_reads_at_the_expiry_of_the_last_term_and_not_of_those_before(
 async fn a_turn_in_a_line_costs_seven_requests() {
     let (_server, proxy, store) = behind_a_proxy(Framing::Resp).await;
     assert_eq!(requests_of_a_turn(&store, || proxy.commands()).await, 7);
+}
+
+/// Every caller that meets `NOSCRIPT` sends the text, perhaps over a saturated link.
+#[tokio::test]
+async fn a_script_is_sent_without_its_comments() {
+    let (server, store) = fresh().await;
+    server.cli(&["CONFIG", "RESETSTAT"]);
+    win(&store, "job").await;
+    let stats = server.cli(&["INFO", "stats"]).text();
+    let bytes = stats.lines().find_map(|line| line.strip_prefix("total_net_input_bytes:")).unwrap();
+    assert!(bytes.parse::<u32>().unwrap() < 5_500, "{bytes} bytes");
 }
 
 /// The store and the proxy share one thread, so commands that are sent together arrive as one chunk.
