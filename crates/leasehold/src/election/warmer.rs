@@ -103,6 +103,8 @@ struct Run {
     leader_fence: Option<Fence>,
     /// Set if the warm-up has begun in advance.
     permit: Option<OwnedSemaphorePermit>,
+    /// Whether this replica has been the standby during the warm-up, even if a handoff has begun it.
+    is_for_standby: bool,
 }
 
 /// A term that has begun without the result of a warm-up. If this is dropped, the worker starts cold.
@@ -216,12 +218,12 @@ impl Warmer {
 
     /// Returns whether this replica has a result, or runs a warm-up that is worth finishing.
     ///
-    /// One that was begun for a handoff counts only while that leader may ask again. A leaver starts them on
+    /// One that serves only a handoff counts only while that leader may ask again. A leaver starts them on
     /// several members, and they would slow down the warm-up that its successor needs.
     pub(super) fn has_or_loads_copy(&self) -> bool {
         match &self.state {
             State::Warm(_) => true,
-            State::Running(run) => run.permit.is_some() || run.leader_fence == self.leader_fence,
+            State::Running(run) => run.is_for_standby || run.leader_fence == self.leader_fence,
             State::Cold | State::Queued { .. } => false,
         }
     }
@@ -258,7 +260,7 @@ impl Warmer {
         self.has_role |= is_standing_by;
         let Some(pool) = &self.pool else { return };
         let should_warm_up = is_standing_by && self.mode == StandbyMode::Warm;
-        match self.state {
+        match &mut self.state {
             State::Cold if should_warm_up => {
                 let pause = if self.has_failed { self.retry_backoff.next_delay() } else { Duration::ZERO };
                 let pool = pool.clone();
@@ -270,6 +272,7 @@ impl Warmer {
                 self.state = State::Queued { _task: task.into() };
             }
             State::Queued { .. } if !should_warm_up => self.state = State::Cold,
+            State::Running(run) if should_warm_up => run.is_for_standby = true,
             _ => {}
         }
 
@@ -416,7 +419,14 @@ impl Warmer {
 
         let started_at = Instant::now();
         let task = spawn_on(&self.ctx.worker_runtime, work.instrument(span.clone()));
-        let run = Run { started_at, span, _task: task.into(), leader_fence: self.leader_fence, permit };
+        let run = Run {
+            started_at,
+            span,
+            _task: task.into(),
+            leader_fence: self.leader_fence,
+            is_for_standby: permit.is_some(),
+            permit,
+        };
         self.state = State::Running(Box::new(run));
     }
 

@@ -125,17 +125,47 @@ pub(super) fn standbys(
     standbys
 }
 
-/// Returns the standby of a shard in a group with `keep_warm`: the member other than its owner with the
-/// highest weighted rendezvous score. Quotas and loads do not count, because each change of a standby costs a
-/// warm-up.
+/// Returns the standby of each shard in a group with `keep_warm`. That is its [first choice](warm_standby), unless
+/// this has no room for the copy and another member has. `max_copies` is the room of a member.
+pub(super) fn warm_standbys(
+    members: &[Member],
+    shards: &[Shard],
+    max_copies: impl Fn(Member) -> usize,
+) -> Vec<Option<usize>> {
+    let mut standbys: Vec<_> = shards.iter().map(|shard| warm_standby(members, shard)).collect();
+    let choices = by_member(members, standbys.iter().copied());
+    let mut free_slots: Vec<_> = members
+        .iter()
+        .zip(&choices)
+        .map(|(member, chosen)| max_copies(*member).saturating_sub(chosen.len()))
+        .collect();
+    for (member, mut chosen) in members.iter().zip(choices) {
+        chosen.sort_by_key(|&index| Reverse(score(shards[index].hash, member.hash)));
+        for index in chosen.into_iter().skip(max_copies(*member)) {
+            if let Some(other) = best_standby(members, &shards[index], |other| free_slots[other] > 0) {
+                free_slots[other] -= 1;
+                standbys[index] = Some(other);
+            }
+        }
+    }
+    standbys
+}
+
+/// Returns the first choice for the standby of a shard in a group with `keep_warm`. Quotas and loads do not
+/// count, because each change of a standby costs a warm-up.
 pub(super) fn warm_standby(members: &[Member], shard: &Shard) -> Option<usize> {
+    best_standby(members, shard, |_| true)
+}
+
+/// Returns the member with the highest weighted rendezvous score among those that have room, except the owner.
+fn best_standby(members: &[Member], shard: &Shard, has_room: impl Fn(usize) -> bool) -> Option<usize> {
     let weighted_score = |member: Member| {
         let uniform = to_unit_interval(score(shard.hash, member.hash));
         // The score is positive, so its bit pattern sorts like its value.
         (f64::from(member.weight) / -uniform.ln()).to_bits()
     };
     (0..members.len())
-        .filter(|&index| Some(index) != shard.owner)
+        .filter(|&index| Some(index) != shard.owner && has_room(index))
         .max_by_key(|&index| weighted_score(members[index]))
 }
 

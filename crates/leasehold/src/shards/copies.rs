@@ -13,6 +13,8 @@ pub(super) struct CopyState {
     pub(super) mode: StandbyMode,
     /// Whether the election may keep a copy.
     is_admitted: bool,
+    /// Whether the copy takes one of the slots for extra copies.
+    has_slot: bool,
     /// When this replica stopped having a reason to campaign for the shard; `None` while it has one.
     unused_since: Option<Instant>,
 }
@@ -26,10 +28,13 @@ pub(super) struct Demand<'a> {
     pub(super) is_used: bool,
     /// Whether the copy counts towards the limit.
     pub(super) is_extra: bool,
+    /// Whether the shard is about to need its copy.
+    pub(super) is_holder_leaving: bool,
 }
 
 impl CopyState {
-    pub(super) const NEW: Self = Self { mode: StandbyMode::Off, is_admitted: false, unused_since: None };
+    pub(super) const NEW: Self =
+        Self { mode: StandbyMode::Off, is_admitted: false, has_slot: false, unused_since: None };
 
     /// Returns whether the election may keep running to preserve its copy, even if this replica is meant
     /// neither to lead the shard nor to stand by for it.
@@ -38,22 +43,29 @@ impl CopyState {
     }
 }
 
-/// Divides the `free_slots` for extra copies among the elections, and sets the mode of each.
+/// Divides `limit` slots for extra copies among the elections, and sets the mode of each.
 ///
-/// Standbys come first, and among them those that are admitted already. The rest goes to copies that became
-/// unused less than `grace` ago, because the new standbys have not warmed up yet, and the change may be
-/// undone. Of those, the one that has been unused for longest is the first to go.
-pub(super) fn allot(mut demands: Vec<Demand<'_>>, mut free_slots: usize, grace: Duration, now: Instant) {
+/// Existing copies of the shards whose holders are leaving come first. Standbys come next, and among them those
+/// that are admitted already. The rest goes to copies that became unused less than `grace` ago, because the new
+/// standbys have not warmed up yet, and the change may be undone. Of those, the one that has been unused for
+/// longest is the first to go.
+///
+/// A lower limit takes no slot away that is in use. The limit falls when a member joins, as in each step of a deploy,
+/// and the copies that the newcomer replaces are then still the only ones.
+pub(super) fn allot(mut demands: Vec<Demand<'_>>, limit: usize, grace: Duration, now: Instant) {
+    let mut free_slots = limit.max(demands.iter().filter(|demand| demand.copy.has_slot).count());
     for Demand { copy, is_used, .. } in &mut demands {
         copy.unused_since = if *is_used { None } else { copy.unused_since.or(Some(now)) };
     }
-    demands.sort_by_key(|Demand { copy, mode, .. }| {
-        (*mode == StandbyMode::Off, !copy.is_admitted, copy.unused_since.map(Reverse))
+    demands.sort_by_key(|Demand { copy, mode, is_holder_leaving, .. }| {
+        let is_needed_soon = copy.is_admitted && *is_holder_leaving;
+        (!is_needed_soon, *mode == StandbyMode::Off, !copy.is_admitted, copy.unused_since.map(Reverse))
     });
     for Demand { copy, mode, is_extra, .. } in demands {
         let is_recently_used = copy.unused_since.is_none_or(|since| now - since < grace);
         copy.is_admitted = is_recently_used && (!is_extra || free_slots > 0);
-        if copy.is_admitted && is_extra {
+        copy.has_slot = copy.is_admitted && is_extra;
+        if copy.has_slot {
             free_slots -= 1;
         }
         copy.mode = if copy.is_admitted || mode == StandbyMode::Off { mode } else { StandbyMode::Cold };
@@ -69,8 +81,14 @@ mod tests {
         let start = Instant::now();
         let now = start + Duration::from_secs(60);
         let mut copies = [Some(start), None, Some(start + Duration::from_secs(30))]
-            .map(|unused_since| CopyState { mode: StandbyMode::Off, is_admitted: true, unused_since });
-        let demand = |copy| Demand { copy, mode: StandbyMode::Off, is_used: false, is_extra: true };
+            .map(|unused_since| CopyState { is_admitted: true, unused_since, ..CopyState::NEW });
+        let demand = |copy| Demand {
+            copy,
+            mode: StandbyMode::Off,
+            is_used: false,
+            is_extra: true,
+            is_holder_leaving: false,
+        };
         allot(copies.iter_mut().map(demand).collect(), 2, Duration::from_mins(10), now);
         assert_eq!(copies.map(|copy| copy.may_stay()), [false, true, true]);
     }

@@ -32,7 +32,7 @@ use super::{
 };
 use crate::{
     client::handle::Subscription,
-    election::{Involvement, Position, UnreadyGuard, WarmUpPool, WarmUpProgress},
+    election::{FirstWarmUps, Involvement, Position, UnreadyGuard, WarmUpPool, WarmUpProgress},
     health::{Health, Ring, Witnesses},
     log_or_count,
     node::Node,
@@ -725,11 +725,27 @@ impl Group {
             takes_leftovers: is_quarantined && self.settings.weight > 0 && is_fit,
             is_only_unfit: !is_quarantined && self.settings.weight > 0 && !is_fit,
         };
+        if with_standbys {
+            self.update_first_copy(now);
+        }
         self.start_missing_elections(eligibility, with_standbys, now);
         if with_standbys && let Some(pool) = &self.settings.warm_up_pool {
             self.allot_warm_copies(eligibility, pool.time_limit, now);
         }
         self.end_unneeded_elections(eligibility, with_standbys, now);
+    }
+
+    /// Chooses the first copy with a new replica's first plan, and ends that role once the replica is ready.
+    fn update_first_copy(&mut self, now: Instant) {
+        if self.settings.unready_guard.is_some() {
+            self.view.choose_first_copy();
+        } else if FirstWarmUps::of(self.settings.warm_up_pool.as_ref()).have_ended() {
+            self.view.end_first_copy();
+        }
+        // No message announces the readiness.
+        if self.view.has_first_copy() {
+            self.standbys_at.get_or_insert(now + TICK);
+        }
     }
 
     fn start_missing_elections(&mut self, eligibility: Eligibility, with_standbys: bool, now: Instant) {
@@ -761,6 +777,7 @@ impl Group {
                 mode: view.standby_mode(shard, crashes, now),
                 is_used: eligibility.role(view, &self.invitations, name, shard, now) != Role::None,
                 is_extra: view.is_extra_copy(shard),
+                is_holder_leaving: view.is_holder_leaving(shard),
             });
         }
 

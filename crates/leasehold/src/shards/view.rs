@@ -73,6 +73,8 @@ pub(super) struct View {
     is_by_load: bool,
     /// Whether standbys warm up in advance (the setting `keep_warm`).
     keeps_warm: bool,
+    /// The hash of the shard that this replica [loads only because it is new](Self::choose_first_copy).
+    first_copy: Option<u64>,
     /// When a shard last changed, if one has since the last plan by load.
     changed_at: Option<Instant>,
     /// Whether the targets are up to date. Clearing this makes the next call of `plan` recompute them.
@@ -288,6 +290,7 @@ impl View {
             suspects: None,
             is_by_load: false,
             keeps_warm: false,
+            first_copy: None,
             changed_at: None,
             are_targets_current: false,
             are_standbys_current: false,
@@ -568,6 +571,7 @@ impl View {
 
     /// Computes the target of each shard, and its standby if `with_standbys` is set.
     fn assign(&mut self, with_standbys: bool) {
+        let max_copies = self.copy_limits();
         let takers = &self.takers;
         let index_of = |replica: &ReplicaId| takers.binary_search_by(|(taker, _)| taker.cmp(replica)).ok();
         let replica_at = |position: Option<usize>| {
@@ -624,7 +628,11 @@ impl View {
 
         if with_standbys {
             let standbys = match &costs {
-                _ if self.keeps_warm => planned_shards.iter().map(|shard| warm_standby(shard)).collect(),
+                _ if self.keeps_warm => {
+                    let shards: Vec<_> =
+                        planned_shards.iter().map(|shard| shard.for_plan(index_of)).collect();
+                    assignment::warm_standbys(&members, &shards, max_copies)
+                }
                 Some(costs) => by_load::standbys(&members, &inputs, costs, &targets),
                 None => assignment::standbys(&members, &inputs, &targets),
             };
@@ -667,6 +675,7 @@ impl View {
             // During a pending move, the target already campaigns, so a cold standby is not needed. A warm
             // standby keeps its role, because the target has not warmed up.
             None if stands_by && (self.keeps_warm || shard.owner == shard.target) => Role::Standby,
+            None if self.first_copy == Some(shard.hash) => Role::Standby,
             None => Role::None,
             Some(_) if stands_by && shard.stickiness == Stickiness::Failed => Role::Standby,
             Some(since) if self.should_step_in(shard, taker, since, now) => Role::Claim,

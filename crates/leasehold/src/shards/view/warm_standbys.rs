@@ -6,7 +6,11 @@
 //! which has a *strike*: a stored record that the shard may have crashed its holder.
 
 use super::{Shard, View};
-use crate::{election::StandbyMode, presence::Share};
+use crate::{
+    election::StandbyMode,
+    presence::Share,
+    shards::assignment::{Member, score},
+};
 use leasehold_core::ReplicaId;
 use std::{collections::BTreeMap, time::Duration};
 use tokio::time::Instant;
@@ -35,6 +39,30 @@ impl View {
     /// Enables warm standbys. Call this before the first plan.
     pub(in crate::shards) const fn keep_warm(&mut self) {
         self.keeps_warm = true;
+    }
+
+    /// Gives a new replica one shard to load if it stands by for none, preferably one that it will lead.
+    ///
+    /// It would otherwise be ready at once. A deploy would then stop the next member before the copies that
+    /// were lost with the previous one have been loaded again.
+    pub(in crate::shards) fn choose_first_copy(&mut self) {
+        let me = Some(&self.me);
+        let Some(taker) = self.taker() else { return };
+        if self.shards.values().any(|shard| shard.standby.as_ref() == me || shard.owner.as_ref() == me) {
+            return;
+        }
+        let held = self.shards.values().filter(|shard| !shard.is_vacant());
+        let best = held.max_by_key(|shard| (shard.target.as_ref() == me, score(shard.hash, taker.hash)));
+        self.first_copy = best.map(|shard| shard.hash);
+    }
+
+    pub(in crate::shards) const fn has_first_copy(&self) -> bool {
+        self.first_copy.is_some()
+    }
+
+    /// Makes the first copy an unused one, like that of a replaced standby.
+    pub(in crate::shards) const fn end_first_copy(&mut self) {
+        self.first_copy = None;
     }
 
     /// Counts the standbys that have gone without leaving cleanly. A standby that restarts quickly under its
@@ -66,7 +94,7 @@ impl View {
         let me = Some(&self.me);
         // A former holder warms up like a standby, because it gets the shard back sooner or later.
         let is_former_holder = shard.owner.as_ref() == me && (shard.target.as_ref() == me || !shard.is_taken);
-        if shard.standby.as_ref() != me && !is_former_holder {
+        if shard.standby.as_ref() != me && !is_former_holder && self.first_copy != Some(shard.hash) {
             return StandbyMode::Off;
         }
 
@@ -89,13 +117,22 @@ impl View {
         shard.target.as_ref() != Some(&self.me)
     }
 
+    /// Returns whether the holder of a shard gives up all its shards, so that a copy is needed soon.
+    pub(in crate::shards) fn is_holder_leaving(&self, shard: &Shard) -> bool {
+        shard.holder().is_some_and(|holder| self.members.get(holder) == Some(&Share::Draining))
+    }
+
     /// Returns how many [extra](Self::is_extra_copy) copies this replica may keep: twice its fair share of
     /// the shards. For example, each of 4 equally weighted members may keep 50 copies in a group of 100
     /// shards.
     pub(in crate::shards) fn max_copies(&self) -> usize {
-        let Some(me) = self.taker() else { return 0 };
+        self.taker().map_or(0, self.copy_limits())
+    }
+
+    /// Returns a function that gives [`max_copies`](Self::max_copies) for any taker.
+    pub(super) fn copy_limits(&self) -> impl Fn(Member) -> usize + use<> {
+        let shard_count = self.shards.len();
         let total_weight: usize = self.takers.iter().map(|(_, member)| usize::from(member.weight)).sum();
-        let fair_share = (self.shards.len() * usize::from(me.weight)).div_ceil(total_weight);
-        fair_share * COPIES_PER_SHARD
+        move |member| (shard_count * usize::from(member.weight)).div_ceil(total_weight) * COPIES_PER_SHARD
     }
 }

@@ -53,6 +53,62 @@ async fn a_deploy_of_a_group_costs_no_second() {
     assert!(deploy(3, GROUP, STOP_WITHIN).await.unserved < SECOND);
 }
 
+/// A deploy without pauses: a replica stops as soon as the new one is ready, and the next starts meanwhile. The seed
+/// chooses the ids, and with them the standbys. The stop leaves 6 s for the search, and a load takes 15 s.
+async fn check_hasty_deploy(seed: u32, replicas: usize, shards: u32, pre_stop: Duration) {
+    let release = Release { shards: Some(shards), load: Some(15 * SECOND), ..GROUP };
+    let ids: Vec<_> = (0..2 * replicas).map(|replica| format!("s{seed}x{replica}")).collect();
+    let (old_ids, new_ids) = ids.split_at(replicas);
+    let mut feeds = Feeds::start_with_ids(old_ids, release).await;
+    let mut stops = Vec::new();
+    for (old, new) in old_ids.iter().zip(new_ids) {
+        feeds.add(new, release).await;
+        feeds.until_ready(new).await;
+        sleep(100 * MS).await;
+        stops.push(feeds.stop(old, pre_stop, 14 * SECOND));
+        sleep(seed % 4 * 150 * MS).await;
+    }
+    assert!(join_all(stops).await.iter().all(Result::is_ok));
+    let Totals { unserved, .. } = feeds.take_totals().await;
+    assert!(unserved < SECOND, "{shards} shards on {replicas}, seed {seed}: {unserved:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_join_does_not_cost_another_member_its_copies() {
+    check_hasty_deploy(41, 3, 12, Duration::ZERO).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_member_with_room_stands_by_for_a_shard_whose_first_choice_has_none() {
+    check_hasty_deploy(36, 4, 8, PRE_STOP).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_newcomer_that_stands_by_for_nothing_does_not_hurry_a_deploy() {
+    check_hasty_deploy(1, 3, 2, PRE_STOP).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_replaced_standby_finishes_a_load_that_a_handoff_has_begun() {
+    check_hasty_deploy(34, 4, 8, PRE_STOP).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_full_member_keeps_its_copies_of_the_shards_of_a_leaver() {
+    check_hasty_deploy(35, 4, 8, PRE_STOP).await;
+}
+
+#[tokio::test(start_paused = true)]
+#[ignore = "takes long"]
+async fn extended_deploys_cost_no_second_whatever_the_ids() {
+    for (replicas, shards) in [(2, 12), (3, 1), (3, 12), (4, 8)] {
+        for seed in 0..50 {
+            let pre_stop = if seed < 25 { Duration::ZERO } else { PRE_STOP };
+            check_hasty_deploy(seed, replicas, shards, pre_stop).await;
+        }
+    }
+}
+
 #[tokio::test(start_paused = true)]
 async fn a_deploy_of_an_election_costs_no_second() {
     for release in [ELECTION, Release { shards: None, ..SLOW_WITH_DEFAULTS }] {

@@ -88,13 +88,18 @@ pub(super) struct Feeds {
 impl Feeds {
     /// Starts the replicas `r0`, `r1` and so on, and returns when they are at rest.
     pub(super) async fn start(replicas: usize, release: Release) -> Self {
+        let ids: Vec<_> = (0..replicas).map(|replica| format!("r{replica}")).collect();
+        Self::start_with_ids(&ids, release).await
+    }
+
+    pub(super) async fn start_with_ids(ids: &[String], release: Release) -> Self {
         let record = SharedRecord::default();
         let shards = 0..release.shards.unwrap_or(1);
         record.lock().unwrap().unserved_since = shards.map(|shard| (shard, Instant::now())).collect();
         let check = spawn(measure_needless_waits(record.clone()));
         let mut feeds = Self { stage: Stage::new(), replicas: BTreeMap::new(), record, _check: check.into() };
-        for replica in 0..replicas {
-            feeds.add(&format!("r{replica}"), release).await;
+        for id in ids {
+            feeds.add(id, release).await;
         }
         sleep(35 * SECOND).await;
         while feeds.running_loads() > 0 {
