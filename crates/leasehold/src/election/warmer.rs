@@ -102,7 +102,7 @@ struct Run {
     /// The term in which the warm-up has begun, once that is known.
     leader_fence: Option<Fence>,
     /// Set if the warm-up has begun in advance.
-    permit: Option<OwnedSemaphorePermit>,
+    _permit: Option<OwnedSemaphorePermit>,
     /// Whether this replica has been the standby during the warm-up, even if a handoff has begun it.
     is_for_standby: bool,
 }
@@ -425,7 +425,7 @@ impl Warmer {
             _task: task.into(),
             leader_fence: self.leader_fence,
             is_for_standby: permit.is_some(),
-            permit,
+            _permit: permit,
         };
         self.state = State::Running(Box::new(run));
     }

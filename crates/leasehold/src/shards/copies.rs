@@ -15,6 +15,8 @@ pub(super) struct CopyState {
     is_admitted: bool,
     /// Whether the copy takes one of the slots for extra copies.
     has_slot: bool,
+    /// Whether the election has been a warm standby since it was admitted. Most others have nothing to keep.
+    has_stood_by: bool,
     /// When this replica stopped having a reason to campaign for the shard; `None` while it has one.
     unused_since: Option<Instant>,
 }
@@ -33,8 +35,13 @@ pub(super) struct Demand<'a> {
 }
 
 impl CopyState {
-    pub(super) const NEW: Self =
-        Self { mode: StandbyMode::Off, is_admitted: false, has_slot: false, unused_since: None };
+    pub(super) const NEW: Self = Self {
+        mode: StandbyMode::Off,
+        is_admitted: false,
+        has_slot: false,
+        has_stood_by: false,
+        unused_since: None,
+    };
 
     /// Returns whether the election may keep running to preserve its copy, even if this replica is meant
     /// neither to lead the shard nor to stand by for it.
@@ -50,25 +57,30 @@ impl CopyState {
 /// standbys have not warmed up yet, and the change may be undone. Of those, the one that has been unused for
 /// longest is the first to go.
 ///
-/// A lower limit takes no slot away that is in use. The limit falls when a member joins, as in each step of a deploy,
-/// and the copies that the newcomer replaces are then still the only ones.
+/// If the limit falls, the copies of replaced standbys keep their slots. It falls when a member joins, as in each
+/// step of a deploy, and the copies that the newcomer replaces are then still the only ones.
 pub(super) fn allot(mut demands: Vec<Demand<'_>>, limit: usize, grace: Duration, now: Instant) {
     let mut free_slots = limit.max(demands.iter().filter(|demand| demand.copy.has_slot).count());
+    let mut standbys = 0;
     for Demand { copy, is_used, .. } in &mut demands {
         copy.unused_since = if *is_used { None } else { copy.unused_since.or(Some(now)) };
     }
     demands.sort_by_key(|Demand { copy, mode, is_holder_leaving, .. }| {
-        let is_needed_soon = copy.is_admitted && *is_holder_leaving;
+        let is_needed_soon = copy.has_stood_by && *is_holder_leaving;
         (!is_needed_soon, *mode == StandbyMode::Off, !copy.is_admitted, copy.unused_since.map(Reverse))
     });
     for Demand { copy, mode, is_extra, .. } in demands {
+        let is_standby = mode != StandbyMode::Off;
         let is_recently_used = copy.unused_since.is_none_or(|since| now - since < grace);
-        copy.is_admitted = is_recently_used && (!is_extra || free_slots > 0);
+        let has_room = free_slots > 0 && (!is_standby || standbys < limit);
+        copy.is_admitted = is_recently_used && (!is_extra || has_room);
         copy.has_slot = copy.is_admitted && is_extra;
         if copy.has_slot {
             free_slots -= 1;
+            standbys += usize::from(is_standby);
         }
-        copy.mode = if copy.is_admitted || mode == StandbyMode::Off { mode } else { StandbyMode::Cold };
+        copy.has_stood_by = copy.is_admitted && (copy.has_stood_by || mode == StandbyMode::Warm);
+        copy.mode = if copy.is_admitted || !is_standby { mode } else { StandbyMode::Cold };
     }
 }
 
@@ -91,5 +103,23 @@ mod tests {
         };
         allot(copies.iter_mut().map(demand).collect(), 2, Duration::from_mins(10), now);
         assert_eq!(copies.map(|copy| copy.may_stay()), [false, true, true]);
+    }
+
+    #[test]
+    fn a_lower_limit_spares_only_the_copies_of_replaced_standbys() {
+        for (mode, kept) in [(StandbyMode::Off, 4), (StandbyMode::Warm, 2)] {
+            let mut copies = [CopyState::NEW; 4];
+            for (mode, limit) in [(StandbyMode::Warm, 4), (mode, 2)] {
+                let is_used = mode == StandbyMode::Warm;
+                let demand = |copy| Demand { copy, mode, is_used, is_extra: true, is_holder_leaving: false };
+                allot(
+                    copies.iter_mut().map(demand).collect(),
+                    limit,
+                    Duration::from_mins(10),
+                    Instant::now(),
+                );
+            }
+            assert_eq!(copies.iter().filter(|copy| copy.may_stay()).count(), kept, "{mode:?}");
+        }
     }
 }

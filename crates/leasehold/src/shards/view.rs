@@ -583,14 +583,15 @@ impl View {
         let is_quarantined = |holder: &_| {
             matches!(self.members.get(holder), Some(Share::Quarantined(_))) && index_of(holder).is_none()
         };
-        let (quarantined_shards, mut planned_shards): (Vec<_>, Vec<_>) =
+        let (mut quarantined_shards, mut planned_shards): (Vec<_>, Vec<_>) =
             self.shards.values_mut().partition(|shard| shard.holder().is_some_and(is_quarantined));
         let members: Vec<_> = takers.iter().map(|(_, member)| *member).collect();
-        let warm_standby = |shard: &Shard| assignment::warm_standby(&members, &shard.for_plan(index_of));
-        for shard in quarantined_shards {
-            let best = (0..takers.len()).max_by_key(|&at| score(shard.hash, members[at].hash));
+        for shard in &mut quarantined_shards {
             shard.target = shard.owner.clone();
-            shard.standby = replica_at(if self.keeps_warm { warm_standby(shard) } else { best });
+            if !self.keeps_warm {
+                shard.standby =
+                    replica_at((0..takers.len()).max_by_key(|&at| score(shard.hash, members[at].hash)));
+            }
         }
 
         let mut inputs: Vec<_> = planned_shards.iter().map(|shard| shard.for_plan(index_of)).collect();
@@ -626,13 +627,16 @@ impl View {
             planned_shards[at].target = replica_at(inputs[at].owner);
         }
 
-        if with_standbys {
+        if with_standbys && self.keeps_warm {
+            let shards: Vec<_> = planned_shards.iter_mut().chain(&mut quarantined_shards).collect();
+            let inputs: Vec<_> = shards.iter().map(|shard| shard.for_plan(index_of)).collect();
+            for (shard, standby) in
+                shards.into_iter().zip(assignment::warm_standbys(&members, &inputs, max_copies))
+            {
+                shard.standby = replica_at(standby);
+            }
+        } else if with_standbys {
             let standbys = match &costs {
-                _ if self.keeps_warm => {
-                    let shards: Vec<_> =
-                        planned_shards.iter().map(|shard| shard.for_plan(index_of)).collect();
-                    assignment::warm_standbys(&members, &shards, max_copies)
-                }
                 Some(costs) => by_load::standbys(&members, &inputs, costs, &targets),
                 None => assignment::standbys(&members, &inputs, &targets),
             };

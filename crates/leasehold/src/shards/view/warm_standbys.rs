@@ -51,7 +51,9 @@ impl View {
         if self.shards.values().any(|shard| shard.standby.as_ref() == me || shard.owner.as_ref() == me) {
             return;
         }
-        let held = self.shards.values().filter(|shard| !shard.is_vacant());
+        // If a load may crash the process, only a member that would have to run it anyway takes that risk.
+        let may_load = |shard: &Shard| self.suspects.is_none() || shard.target.as_ref() == me;
+        let held = self.shards.values().filter(|shard| !shard.is_vacant() && may_load(shard));
         let best = held.max_by_key(|shard| (shard.target.as_ref() == me, score(shard.hash, taker.hash)));
         self.first_copy = best.map(|shard| shard.hash);
     }
