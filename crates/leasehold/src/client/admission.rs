@@ -7,12 +7,14 @@
 mod backlog;
 mod limit;
 mod state;
+#[cfg(test)]
+mod tests;
 mod window;
 
 pub(crate) use backlog::Lane;
 pub(crate) use state::Class;
 
-use backlog::Start;
+use backlog::{CallerId, Start};
 use leasehold_core::{
     LeaseName, StoreError, StoreErrorKind,
     sync::{lock, spawn_on},
@@ -39,7 +41,7 @@ pub(crate) struct Admission {
     state: Mutex<State>,
     /// Wakes the task that serves the backlog.
     change: Notify,
-    /// The number of [`UnsentRequest`]s. It is outside of the lock, because it changes twice for each hold.
+    /// The number of [`UnsentRequest`]s. It is outside of the lock, because each hold changes it several times.
     unsent: AtomicUsize,
 }
 
@@ -221,7 +223,7 @@ impl Drop for Permit {
 /// A caller's place in the backlog. Dropping it before admission cancels the wait.
 pub(crate) struct BacklogEntry {
     admission: Arc<Admission>,
-    caller_id: u64,
+    caller_id: CallerId,
     /// For how long the caller's lane had not been empty when it came.
     pub(crate) lane_age: Duration,
 }
@@ -244,8 +246,8 @@ impl Drop for BacklogEntry {
     }
 }
 
-/// An acquire request that waits for the store client. If the processors are the bottleneck, requests pile up
-/// there and not at the store, so they must count against the limit too.
+/// An acquire request that waits for a task to run, such as that of its hold or the store client. If the
+/// processors are the bottleneck, requests pile up there and not at the store, so they count against the limit.
 pub(crate) struct UnsentRequest(Arc<Admission>);
 
 impl Drop for UnsentRequest {

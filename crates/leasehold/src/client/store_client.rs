@@ -57,7 +57,7 @@ pub(crate) enum StoreClientMsg {
     /// Acquire a lease. The answer is `None` only for [`AcquireMode::IfNew`].
     Acquire {
         call: AcquireCall,
-        /// Counts a hold's request against the node's limit while it is in the mailbox.
+        /// Counts a hold's request against the node's limit until it asks for its permit.
         unsent: Option<UnsentRequest>,
         /// Whether an earlier request of this attempt may have been granted.
         is_repeat: bool,
@@ -191,9 +191,7 @@ impl Actor for StoreClient {
         in_flight.handle_urgent();
         match msg {
             StoreClientMsg::Acquire { call, unsent, is_repeat, has_failed, done } => {
-                // From here on, its permit counts the request.
-                drop(unsent);
-                in_flight.acquire(call, is_repeat, has_failed, done);
+                in_flight.acquire(call, unsent, is_repeat, has_failed, done);
             }
             StoreClientMsg::AcquireDone { attempt, acquired } => in_flight.on_acquire_done(attempt, acquired),
             StoreClientMsg::Undo { name, attempt, ttl, caller } => in_flight.undo(name, attempt, ttl, caller),

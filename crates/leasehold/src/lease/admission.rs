@@ -44,14 +44,18 @@ pub(super) type StartFuture =
 pub(super) fn start(hold: PendingHold, needs_admission: bool) -> Result<StartFuture, HoldError> {
     let ctx = hold.node.context();
     let stopped = || Abandoned::Stopped.into_error(hold.choice.name.clone()).with_begun(false);
-    let makes_request = || !hold.wait.joins_queue() || !hold.node.queues().is_in_use(&hold.choice);
-    let is_admitted = !needs_admission || ctx.store.admission().try_admit(makes_request);
+    let is_admitted = !needs_admission || ctx.store.admission().try_admit(|| hold.makes_request());
     if is_admitted {
         let inbox = hold.open_inbox().ok_or_else(stopped)?;
-        return Ok(Either::Left(ready(Ok(hold.spawn(inbox)))));
+        return Ok(Either::Left(ready(Ok(hold.spawn(inbox, None)))));
     }
     let shutdown = ShutdownWatch::open(ctx, hold.owner.clone(), hold.obeys_shutdown).ok_or_else(stopped)?;
-    Ok(Either::Right(Box::pin(BackloggedHold::enqueue(hold, shutdown).wait())))
+    let mut backlogged = BackloggedHold::enqueue(hold, shutdown);
+    // An `async fn` that took the hold by value would keep two copies of it.
+    Ok(Either::Right(Box::pin(async move {
+        let outcome = backlogged.wait().await;
+        backlogged.finish(outcome)
+    })))
 }
 
 /// The caller's end of a hold in the backlog. Dropping it cancels the wait.
@@ -129,19 +133,20 @@ impl BackloggedHold {
         Self { entry, pending, handle_rx, ctx, shutdown, wait, _count: count }
     }
 
-    /// Waits until the task of the hold is spawned. On a timeout or a shutdown, removes the hold from the
-    /// backlog and returns the caller's error.
-    async fn wait(mut self) -> Result<HoldHandle, HoldError> {
-        let outcome = {
-            // The timers belong to the node's runtime, because the caller may run on another executor.
-            let runtime = self.ctx.internal_runtime.clone();
-            let mut waiting = pin!(self.wait_for_admission());
-            poll_fn(|context| {
-                let _entered = runtime.enter();
-                waiting.as_mut().poll(context)
-            })
-            .await
-        };
+    /// Waits with the timers of the node's runtime, because the caller may run on another executor.
+    async fn wait(&mut self) -> WaitOutcome {
+        let runtime = self.ctx.internal_runtime.clone();
+        let mut waiting = pin!(self.wait_for_admission());
+        poll_fn(|context| {
+            let _entered = runtime.enter();
+            waiting.as_mut().poll(context)
+        })
+        .await
+    }
+
+    /// Returns the handle of the hold's task. After a timeout or a shutdown, removes the hold from the backlog
+    /// and returns the caller's error.
+    fn finish(mut self, outcome: WaitOutcome) -> Result<HoldHandle, HoldError> {
         if let WaitOutcome::Started(handle) = outcome {
             return Ok(handle);
         }
@@ -205,7 +210,9 @@ fn try_spawn(pending: &mut Option<PendingHold>) -> Option<HoldHandle> {
         return None;
     }
     let inbox = hold.open_inbox()?;
-    Some(pending.take()?.spawn(inbox))
+    // On busy processors, the task begins long after the reservation of its admission has expired.
+    let unsent = hold.makes_request().then(|| hold.node.context().store.admission().count_unsent());
+    Some(pending.take()?.spawn(inbox, unsent))
 }
 
 /// Builds the failure of a hold that timed out in the backlog. No request was sent, so its outcome is not

@@ -13,6 +13,7 @@ use super::{
 };
 use crate::{
     acquisition::AcquireOptions,
+    client::admission::UnsentRequest,
     holding::holder::Settings,
     node::Node,
     observe::standing::Standings,
@@ -53,8 +54,13 @@ impl PendingHold {
         Inbox::open(self.node.context(), self.owner.clone(), self.obeys_shutdown)
     }
 
-    /// Joins the queue, and spawns the task.
-    pub(super) fn spawn(self, inbox: Inbox) -> HoldHandle {
+    /// Returns whether the hold will ask the store, and not only queue behind other callers of its lease.
+    pub(super) fn makes_request(&self) -> bool {
+        !self.wait.joins_queue() || !self.node.queues().is_in_use(&self.choice)
+    }
+
+    /// Joins the queue, and spawns the task, which drops `unsent` when it begins.
+    pub(super) fn spawn(self, inbox: Inbox, unsent: Option<UnsentRequest>) -> HoldHandle {
         // Take the queue position before spawning, because tasks do not start in the order in which they are
         // spawned.
         let ticket = self.wait.joins_queue().then(|| {
@@ -63,6 +69,7 @@ impl PendingHold {
         });
         let (feed, standings) = Standings::open();
         let args = Box::new(HoldArgs {
+            unsent,
             wait: self.wait,
             telemetry: self.telemetry,
             outer_lease: self.outer_lease,

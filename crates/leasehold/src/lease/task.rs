@@ -13,6 +13,7 @@ use super::{
 };
 use crate::{
     acquisition::{AcquireOptions, Win},
+    client::admission::UnsentRequest,
     holding::holder::{HolderArgs, Settings, TermReport},
     observe::{
         measurement::{Measurement, SharedHoldCount},
@@ -42,6 +43,8 @@ pub(super) struct HoldTask {
 
 /// What a hold needs only until its term begins. It is freed then, because a term may last long.
 pub(super) struct HoldArgs {
+    /// Counts a hold from the backlog against the node's limit until its task begins.
+    pub(super) unsent: Option<UnsentRequest>,
     pub(super) wait: Wait,
     /// Set if the start of the hold was already reported, while it waited for a saturated store.
     pub(super) telemetry: Option<HoldTelemetry>,
@@ -67,6 +70,7 @@ impl HoldTask {
         site: WorkSite,
     ) -> impl Future<Output = Result<HoldReport, Abandoned>> {
         async move {
+            args.unsent = None;
             let mut telemetry = args.telemetry.take().unwrap_or_else(|| {
                 HoldTelemetry::begin(&self.inbox.ctx, &args.choice, args.wait.access(), &mut args.options)
             });

@@ -10,8 +10,9 @@ mod tests;
 
 use leasehold_core::LeaseName;
 use std::{
-    collections::{BTreeMap, BTreeSet, HashMap},
+    collections::{BTreeMap, BTreeSet, HashMap, hash_map::Entry},
     fmt,
+    iter::once,
     ops::Bound::{Excluded, Unbounded},
     time::Duration,
 };
@@ -47,27 +48,40 @@ impl Lane {
 /// they are admitted together.
 #[derive(Debug, Default)]
 pub(super) struct Backlog {
-    callers: HashMap<u64, Caller>,
     /// The lanes that have callers.
     lanes: BTreeMap<Lane, Line>,
     last_served: Lane,
     /// The ids of the callers that will join each queue.
-    by_queue: HashMap<LeaseName, BTreeSet<u64>>,
-    /// The id of the latest caller. Ids are sequential.
-    last_id: u64,
+    by_queue: HashMap<LeaseName, QueueCallers>,
+    /// The number of the latest caller.
+    last_number: u64,
+}
+
+/// Where a caller is in the backlog. Ids sort in the order of arrival.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct CallerId {
+    number: u64,
+    lane: Lane,
+}
+
+/// The callers that will join one queue. Most are alone, and then cost no allocation.
+#[derive(Debug)]
+struct QueueCallers {
+    oldest: CallerId,
+    others: BTreeSet<CallerId>,
 }
 
 /// The callers of one lane. It is forgotten when the last of them has gone.
 #[derive(Debug)]
 struct Line {
-    ids: BTreeSet<u64>,
+    /// The callers by their numbers.
+    callers: BTreeMap<u64, Caller>,
     since: Instant,
     /// The longest time after which a caller has given up.
     patience: Option<Duration>,
 }
 
 struct Caller {
-    lane: Lane,
     since: Instant,
     /// The lease queue that the caller will join, or `None` if it sends a request of its own.
     queue: Option<LeaseName>,
@@ -76,14 +90,14 @@ struct Caller {
 
 impl fmt::Debug for Caller {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Caller").field("lane", &self.lane).field("queue", &self.queue).finish_non_exhaustive()
+        f.debug_struct("Caller").field("queue", &self.queue).finish_non_exhaustive()
     }
 }
 
 impl Backlog {
     pub(super) fn is_empty(&self) -> bool {
-        debug_assert_eq!(self.callers.is_empty(), self.lanes.is_empty(), "each caller has a lane");
-        self.callers.is_empty()
+        debug_assert!(!self.lanes.is_empty() || self.by_queue.is_empty(), "each caller has a lane");
+        self.lanes.is_empty()
     }
 
     /// Adds a caller. Returns its id, and for how long its lane has not been empty.
@@ -93,23 +107,28 @@ impl Backlog {
         lane: Lane,
         queue: Option<LeaseName>,
         start: Start,
-    ) -> (u64, Duration) {
-        self.last_id += 1;
+    ) -> (CallerId, Duration) {
+        self.last_number += 1;
+        let id = CallerId { number: self.last_number, lane };
         if let Some(queue) = &queue {
-            self.by_queue.entry(queue.clone()).or_default().insert(self.last_id);
+            match self.by_queue.entry(queue.clone()) {
+                Entry::Occupied(entry) => _ = entry.into_mut().others.insert(id),
+                Entry::Vacant(entry) => {
+                    _ = entry.insert(QueueCallers { oldest: id, others: BTreeSet::new() })
+                }
+            }
         }
-        self.callers.insert(self.last_id, Caller { lane, since: now, queue, start });
         let line =
-            self.lanes.entry(lane).or_insert(Line { ids: BTreeSet::new(), since: now, patience: None });
-        line.ids.insert(self.last_id);
-        (self.last_id, now - line.since)
+            self.lanes.entry(lane).or_insert(Line { callers: BTreeMap::new(), since: now, patience: None });
+        line.callers.insert(id.number, Caller { since: now, queue, start });
+        (id, now - line.since)
     }
 
     /// Removes a caller that gives up. Does nothing if it has been started.
-    pub(super) fn give_up(&mut self, now: Instant, id: u64) {
+    pub(super) fn give_up(&mut self, now: Instant, id: CallerId) {
         self.leave_queue(id);
         if let Some(caller) = self.remove(id) {
-            self.on_caller_left(caller.lane, now - caller.since);
+            self.on_caller_left(id.lane, now - caller.since);
         }
     }
 
@@ -120,47 +139,55 @@ impl Backlog {
         }
     }
 
-    fn remove(&mut self, id: u64) -> Option<Caller> {
-        let caller = self.callers.remove(&id)?;
-        let line = self.lanes.get_mut(&caller.lane)?;
-        line.ids.remove(&id);
-        if line.ids.is_empty() {
-            self.lanes.remove(&caller.lane);
+    fn remove(&mut self, id: CallerId) -> Option<Caller> {
+        let line = self.lanes.get_mut(&id.lane)?;
+        let caller = line.callers.remove(&id.number)?;
+        if line.callers.is_empty() {
+            self.lanes.remove(&id.lane);
         }
         Some(caller)
     }
 
+    fn take_queue(&mut self, id: CallerId) -> Option<LeaseName> {
+        self.lanes.get_mut(&id.lane)?.callers.get_mut(&id.number)?.queue.take()
+    }
+
     /// Separates a caller from the others of its queue, so that it is started alone.
-    pub(super) fn leave_queue(&mut self, id: u64) {
-        let Some(caller) = self.callers.get_mut(&id) else { return };
-        let Some(queue) = caller.queue.take() else { return };
-        let Some(ids) = self.by_queue.get_mut(&queue) else { return };
-        ids.remove(&id);
-        if ids.is_empty() {
-            self.by_queue.remove(&queue);
+    pub(super) fn leave_queue(&mut self, id: CallerId) {
+        let Some(queue) = self.take_queue(id) else { return };
+        let Entry::Occupied(mut entry) = self.by_queue.entry(queue) else { return };
+        let callers = entry.get_mut();
+        if callers.oldest != id {
+            callers.others.remove(&id);
+        } else if let Some(next) = callers.others.pop_first() {
+            callers.oldest = next;
+        } else {
+            entry.remove();
         }
     }
 
     /// Returns the id of the caller whose turn it is.
-    fn next_id(&mut self, now: Instant, is_probe: bool) -> Option<u64> {
+    fn next_id(&mut self, now: Instant, is_probe: bool) -> Option<CallerId> {
         let later_lanes = self.lanes.range((Excluded(self.last_served), Unbounded));
         // A retry would likely meet the same broken shard again, and so show nothing about the others.
         let skips_retries = is_probe && self.lanes.len() > 1;
         let mut lanes = later_lanes.chain(&self.lanes);
-        let (lane, line) = lanes.find(|(lane, _)| !(skips_retries && **lane == Lane::Retries))?;
-        self.last_served = *lane;
-        let oldest = line.ids.first()?;
-        let age = now - self.callers[oldest].since;
+        let (&lane, line) = lanes.find(|(lane, _)| !(skips_retries && **lane == Lane::Retries))?;
+        self.last_served = lane;
+        let (oldest, caller) = line.callers.first_key_value()?;
+        let age = now - caller.since;
         let may_leave = line.patience.is_some_and(|patience| age < patience.mul_f64(OUTWAITED_FACTOR));
-        if may_leave { line.ids.last().copied() } else { Some(*oldest) }
+        let number = if may_leave { *line.callers.keys().next_back()? } else { *oldest };
+        Some(CallerId { number, lane })
     }
 
     /// Removes the next caller together with all others of its queue, oldest first, because the callers of
     /// one lease must be served in FIFO order.
     pub(super) fn take_next(&mut self, now: Instant, is_probe: bool) -> Vec<Start> {
         let Some(id) = self.next_id(now, is_probe) else { return Vec::new() };
-        let same_queue = self.callers[&id].queue.as_ref().and_then(|queue| self.by_queue.remove(queue));
-        let ids = same_queue.unwrap_or_else(|| BTreeSet::from([id]));
-        ids.into_iter().filter_map(|id| self.remove(id)).map(|caller| caller.start).collect()
+        let same_queue = self.take_queue(id).and_then(|queue| self.by_queue.remove(&queue));
+        let callers = same_queue.unwrap_or(QueueCallers { oldest: id, others: BTreeSet::new() });
+        let ids = once(callers.oldest).chain(callers.others);
+        ids.filter_map(|id| self.remove(id)).map(|caller| caller.start).collect()
     }
 }

@@ -193,6 +193,8 @@ impl State {
                 Step::Start(self.backlog.take_next(now, is_probe))
             }
             (Some(_), Some(last)) if self.starting > 0 => Step::WaitUntil(last + RESERVATION_TIMEOUT),
+            // An unsent request may never be sent, and then no answer wakes the task.
+            (Some(due), _) if unsent > 0 => Step::WaitUntil(due.min(now + RESERVATION_TIMEOUT)),
             (Some(due), _) => Step::WaitUntil(due),
         }
     }

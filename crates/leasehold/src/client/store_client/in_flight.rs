@@ -14,7 +14,7 @@ use super::{
 };
 use crate::{
     client::{
-        admission::{Class, Lane},
+        admission::{Class, Lane, UnsentRequest},
         calls::Calls,
         watcher::WatcherMsg,
     },
@@ -128,6 +128,7 @@ impl InFlight {
     pub(super) fn acquire(
         &mut self,
         mut call: AcquireCall,
+        mut unsent: Option<UnsentRequest>,
         is_repeat: bool,
         has_failed: bool,
         done: Reply<Option<Acquired>>,
@@ -150,12 +151,19 @@ impl InFlight {
         let me = self.me.clone();
         let done = move |acquired| drop(me.cast(StoreClientMsg::AcquireDone { attempt, acquired }));
 
+        // A retry needs a turn, and must not stand in its own way.
+        if class == Class::Retry {
+            unsent = None;
+        }
         if let Some(permit) = shared.store.admission().try_permit(class) {
+            drop(unsent);
             self.spawn(acquire::run(shared, call, permit, done));
         } else {
             let (cancel_tx, cancel_rx) = oneshot::channel();
             pending.cancel_tx = Some(cancel_tx);
             self.spawn(async move {
+                // From here on, the request waits ahead of new holds.
+                drop(unsent);
                 let store = &shared.store;
                 let queued_at = shared.clock.now();
                 let within = call.within.min(store.limit(Verb::Acquire));

@@ -22,6 +22,17 @@ fn unsent_requests_count_against_limit() {
 }
 
 #[test]
+fn the_backlog_soon_notices_requests_that_are_never_sent() {
+    let (mut state, begun) = (State::new(0), Instant::now());
+    state.on_admission(begun);
+    state.backlog.push(begun, Lane::Retries, None, Box::new(|| true));
+    let now = begun + RESERVATION_TIMEOUT;
+    assert!(
+        matches!(state.next_step(now, MAX_LIMIT), Step::WaitUntil(at) if at == now + RESERVATION_TIMEOUT)
+    );
+}
+
+#[test]
 fn holds_leave_room_for_elections() {
     let (mut state, now) = (State::new(0), Instant::now());
     let mut in_flight = VecDeque::from(send_all(&mut state, now, Class::Hold));
