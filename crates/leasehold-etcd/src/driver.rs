@@ -583,6 +583,10 @@ impl Driver for EtcdDriver {
     }
 
     async fn compare_and_swap(&self, swaps: &[Swap]) -> Vec<Result<Swapped, DriverError>> {
+        // Most calls have one swap, whose large future then needs no queue.
+        if let [swap] = swaps {
+            return vec![self.swap(swap).await];
+        }
         run_concurrently(swaps.iter().map(|swap| self.swap(swap)).collect()).await
     }
 

@@ -22,8 +22,10 @@
 // prefetch       etcd leases granted in advance, to renew shared leases on a slow cluster
 // subscription   notifications, by watches
 // link, rpc      the connection to a member, and etcd's API
+// codec          the encoding of a request
 // diagnose       settings that endanger leases
 // config, error  the address; failures, and whether a request may have taken effect
+mod codec;
 mod config;
 mod diagnose;
 mod driver;

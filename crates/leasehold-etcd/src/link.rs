@@ -8,6 +8,7 @@
 //! before that is [`Limits::patience`], or [`Limits::renewal_patience`] for the urgent renewal of a lease.
 
 use crate::{
+    codec::UnaryCodec,
     config::Config,
     epoch::{CurrentEpoch, Epoch},
     error::Failure,
@@ -25,6 +26,7 @@ use leasehold_core::{
 };
 use std::{
     io,
+    pin::pin,
     sync::{
         Arc,
         atomic::{AtomicUsize, Ordering},
@@ -263,7 +265,7 @@ impl Link {
                         self.connect().await?
                     }
                 };
-                let answer = unary(&connection.channel, request, token.clone());
+                let answer = pin!(unary(&connection.channel, request, token.clone()));
                 let delay = failover_after.unwrap_or_else(|| limits.patience());
                 // Mark the connection unhealthy after `delay`, but keep waiting for its answer.
                 or_doubt(Some(delay), answer, || self.mark_unhealthy(&connection))
@@ -325,6 +327,14 @@ impl Link {
 
     /// Returns the current connection, or opens one to the next member that accepts it.
     pub(crate) async fn connect(&self) -> Result<Connection, Failure> {
+        match self.healthy_connection() {
+            Some(connection) => Ok(connection),
+            // Boxed, so that the future of each request does not reserve space for a handshake.
+            None => Box::pin(self.wait_for_connection()).await,
+        }
+    }
+
+    async fn wait_for_connection(&self) -> Result<Connection, Failure> {
         // This waits outside of the mutex. A mutex wakes one waiter at a time, so under load its queue would
         // never drain.
         let usable_connection = async {
@@ -522,7 +532,7 @@ async fn unary<R: Request>(channel: &Channel, message: R, token: Token) -> Resul
     let mut client = grpc_client(channel);
     client.ready().await.map_err(|error| Failure::unsent(&error))?;
     let path = PathAndQuery::from_static(R::PATH);
-    let codec = ProstCodec::<R, R::Response>::default();
+    let codec = UnaryCodec::<R>::new();
     if R::PATH != LeaseKeepAlive::PATH {
         return Ok(client.unary(request_with_token(message, token), path, codec).await?.into_inner());
     }

@@ -379,12 +379,14 @@ impl Pool {
             self.has_renewals.store(true, Ordering::Relaxed);
         }
 
+        // Boxed, or each caller that only joins a batch would carry this large future too.
+        let with_retries = Box::pin(self.query_with_retries(slot, statement, values, doubt_after));
         let Some(doubted_connection) = slot.doubted_for_renewal() else {
-            return self.query_with_retries(slot, statement, values, doubt_after).await;
+            return with_retries.await;
         };
         // Hedge the renewal: a server that is only slow answers on the old connection long before a new one
         // has logged in.
-        let on_new = async { Ok(self.query_with_retries(slot, statement, values, doubt_after).await?.rows) };
+        let on_new = async { Ok(with_retries.await?.rows) };
         let rows = Box::pin(either_ok(on_new, doubted_connection.query(statement, values))).await;
         let may_write = statement.effect != Effect::None;
         let rows = rows.map_err(|error: DriverError| error.with_unknown(may_write))?;
