@@ -313,9 +313,9 @@ impl<D: Documents> Shared<D> {
         let written = self.documents.time();
         let content = Content { value, version, ttl: swap.ttl, writes, written, place, attachment };
         attempts.last_content = Some(content.clone());
-        let revision = read.map(|read| &read.document.revision);
-        let Some(revision) = self.documents.write(key, &content, revision).await? else { return Ok(false) };
-        self.observations.on_written(key, Document { revision, content });
+        let replaced = read.map(|read| &read.document.revision);
+        let Some(revision) = self.documents.write(key, &content, replaced).await? else { return Ok(false) };
+        self.observations.on_written(key, Document { revision, content }, replaced.cloned());
         Ok(true)
     }
 }
