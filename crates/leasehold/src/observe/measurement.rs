@@ -164,7 +164,8 @@ pub enum Measurement<'a> {
         /// The number of consecutive crashes under this replica id before this process started, capped at 6.
         /// It resets to 0 after ten minutes.
         crashes: usize,
-        /// Whether this replica cannot use the database of the group's entities, and so avoids leading.
+        /// Whether this replica cannot use an opened resource, or the database of the group's entities, and so
+        /// avoids leading.
         lacks_database: bool,
         /// Whether the warm-ups of several shards have recently failed on this replica, or were too slow.
         fails_warm_ups: bool,

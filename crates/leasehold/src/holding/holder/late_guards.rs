@@ -109,14 +109,16 @@ impl HeldTerm {
 
     /// Lets the election go on. The round may hang, so this replica leads only if no other can until it ends.
     fn abandon_guards(&self) {
-        self.warn_of_guard(
-            "a guard of a lost term is still held; the election goes on, and until that guard is dropped, this \
-             replica leads only if no other can",
-        );
         let why = "it still holds a guard of a lost term".into();
         let (unfit, check) = watch::channel(Some(Unfit { why, is_certain: true }));
         if let Some(health) = &self.health {
+            self.warn_of_guard(
+                "a guard of a lost term is still held; the election goes on, and until that guard is dropped, \
+                 this replica leads only if no other can",
+            );
             health.add_dependency(check);
+        } else {
+            self.warn_of_guard("a guard of a lost term is still held, and no longer keeps other holders out");
         }
         self.term.work.guards.abandon(unfit);
     }
