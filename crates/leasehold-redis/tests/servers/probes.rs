@@ -5,7 +5,10 @@ use crate::common::{
     win_all,
 };
 use leasehold_core::LeaseStore;
-use leasehold_testkit::faults::{Direction, Framing};
+use leasehold_testkit::{
+    faults::{Direction, Framing},
+    steps::eventually,
+};
 use std::pin::pin;
 
 /// I21: all nodes get their first crowd at the same peak, and their probes would delay the renewals.
@@ -16,7 +19,8 @@ async fn a_crowd_adds_no_more_scripts_of_the_probe_than_it_has_requests() {
     let before = calls(&server, "eval");
     let probed = || calls(&server, "eval") - before;
     win_all(&store, &numbered("small", 5)).await;
-    assert!((1..=5).contains(&probed()), "{} scripts", probed());
+    eventually("the probe has begun", async || probed() > 0).await;
+    assert!(probed() <= 5, "{} scripts", probed());
 
     // Small crowds still complete the probe, and then share their scripts.
     for crowd in 0..64 {
