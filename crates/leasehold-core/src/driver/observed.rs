@@ -14,7 +14,7 @@ pub use subscription::ObservedSubscription;
 
 use super::{
     Attachment, Collection, Condition, Connect, Content, Document, Documents, Driver, DriverError, Entry,
-    Found, Key, Listed, Pages, Selection, Swap, Swapped, Version, Write,
+    Found, Key, Listed, Liveness, Pages, Selection, Swap, Swapped, Version, Write,
     link::{Limits, is_renewal},
     renewal_patience,
 };
@@ -57,6 +57,12 @@ struct DocumentEntry {
 }
 
 impl DocumentEntry {
+    fn new(document: Document, liveness: Liveness) -> Self {
+        let version = document.content.version.clone();
+        let value = document.content.value.clone();
+        Self { document, entry: Entry { version, value, liveness, session: None } }
+    }
+
     /// Returns the entry, unless it counts as absent because it expired and is not permanent.
     fn visible_entry(&self, key: &Key) -> Option<&Entry> {
         let is_visible = key.collection.is_permanent() || self.entry.liveness.is_live();
@@ -125,18 +131,26 @@ impl<D: Documents> Shared<D> {
         if key.collection == Collection::Message && liveness.is_live() {
             self.observations.cache_document(key, document.clone());
         }
-        let version = document.content.version.clone();
-        let value = document.content.value.clone();
-        DocumentEntry { document, entry: Entry { version, value, liveness, session: None } }
+        DocumentEntry::new(document, liveness)
     }
 
     /// Reads and observes a document, even an expired one. If it is absent, its observations are forgotten.
     async fn read(&self, key: &Key) -> Result<Option<DocumentEntry>, DriverError> {
+        let cached_revision = || self.observations.cached_document(key).map(|cached| cached.revision);
+        let cached_before = cached_revision();
         let read = self.documents.read(key).await.map_err(|error| error.with_unknown(false))?;
-        if read.is_none() {
+        let Some(document) = read else {
             self.observations.forget(key);
+            return Ok(None);
+        };
+        // A write of this process has overtaken the read. Observing the old revision would evict the written
+        // document, and cost the next renewal a round trip.
+        let is_overtaken = cached_before.as_ref() == Some(&document.revision)
+            && cached_revision().is_some_and(|cached| cached != document.revision);
+        if is_overtaken && let Some(ttl) = document.content.ttl {
+            return Ok(Some(DocumentEntry::new(document, Liveness::Live(ttl))));
         }
-        Ok(read.map(|document| self.observe(key, document)))
+        Ok(Some(self.observe(key, document)))
     }
 
     /// Reads an entry as callers of the driver see it.
@@ -313,9 +327,9 @@ impl<D: Documents> Shared<D> {
         let written = self.documents.time();
         let content = Content { value, version, ttl: swap.ttl, writes, written, place, attachment };
         attempts.last_content = Some(content.clone());
-        let replaced = read.map(|read| &read.document.revision);
-        let Some(revision) = self.documents.write(key, &content, replaced).await? else { return Ok(false) };
-        self.observations.on_written(key, Document { revision, content }, replaced.cloned());
+        let revision = read.map(|read| &read.document.revision);
+        let Some(revision) = self.documents.write(key, &content, revision).await? else { return Ok(false) };
+        self.observations.on_written(key, Document { revision, content });
         Ok(true)
     }
 }

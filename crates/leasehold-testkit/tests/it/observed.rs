@@ -13,7 +13,7 @@ use std::{
     collections::BTreeMap,
     sync::{
         Arc, Mutex,
-        atomic::{AtomicBool, Ordering},
+        atomic::{AtomicBool, AtomicUsize, Ordering},
     },
     time::Duration,
 };
@@ -31,6 +31,9 @@ struct Shelf {
     is_read_at_once: Arc<AtomicBool>,
     /// The same for the next write only. Its writer is then told that its repeated request was refused.
     is_read_and_refused: Arc<AtomicBool>,
+    /// Whether the answer to a read takes a further poll.
+    are_reads_slow: Arc<AtomicBool>,
+    reads: Arc<AtomicUsize>,
 }
 
 impl Shelf {
@@ -46,6 +49,8 @@ impl Shelf {
             capabilities: Arc::new(capabilities),
             is_read_at_once,
             is_read_and_refused,
+            are_reads_slow: Arc::default(),
+            reads: Arc::default(),
         }
     }
 
@@ -77,6 +82,10 @@ impl Documents for Shelf {
 
     async fn read(&self, key: &Key) -> Result<Option<Document>, DriverError> {
         let document = self.documents.lock().unwrap().get(key).cloned();
+        self.reads.fetch_add(1, Ordering::Relaxed);
+        if self.are_reads_slow.load(Ordering::Relaxed) {
+            tokio::task::yield_now().await;
+        }
         if document.as_ref().is_some_and(|document| document.content.value.is_empty()) {
             return Err(DriverError::corrupt(key.to_string(), "it is empty"));
         }
@@ -161,6 +170,27 @@ fn scene() -> (ManualClock, Shelf, Store) {
     let shelf = Shelf::by(&clock);
     let first = shelf.visitor(&clock);
     (clock, shelf, first)
+}
+
+mod cache {
+    use super::*;
+    use futures_util::FutureExt;
+    use leasehold_testkit::steps::{keep, win};
+
+    #[tokio::test]
+    async fn a_read_that_a_renewal_overtakes_costs_the_next_renewal_no_read() {
+        let (_, shelf, store) = scene();
+        let claim = win(&store, "l").await.claim;
+        shelf.are_reads_slow.store(true, Ordering::Relaxed);
+        let mut late_read = store.inspect(&claim.name);
+        assert!(late_read.as_mut().now_or_never().is_none());
+        keep(&store, &claim).await;
+        assert_eq!(late_read.await.unwrap().claim(), Some(&claim));
+
+        shelf.reads.store(0, Ordering::Relaxed);
+        keep(&store, &claim).await;
+        assert_eq!(shelf.reads.load(Ordering::Relaxed), 0);
+    }
 }
 
 mod conformance {

@@ -39,8 +39,6 @@ struct Observation {
     is_overdue: bool,
     /// The document, if this process wrote it or is about to change it.
     cached: Option<Document>,
-    /// The revision that this one has replaced, if this process wrote it.
-    replaced: Option<Revision>,
 }
 
 impl Observations {
@@ -73,13 +71,6 @@ impl Observations {
         let mut by_key = lock(&self.by_key);
         let expires_at = match by_key.get(key) {
             Some(observation) if observation.revision == document.revision => observation.expires_at,
-            // A late read must not cost the next renewal its cached document, and so a round trip. A restore
-            // brings old revisions back too, so this never reports an expiry.
-            Some(Observation { replaced: Some(replaced), expires_at, .. })
-                if *replaced == document.revision && now < *expires_at =>
-            {
-                *expires_at
-            }
             previous => {
                 // A document that is seen for the first time may be old. Deduct its minimum age, assuming the
                 // worst-case clock skew.
@@ -90,13 +81,7 @@ impl Observations {
                 let is_overdue = age(renewed_at(), store_time).is_some_and(|elapsed| elapsed >= ttl);
                 by_key.insert(
                     key.clone(),
-                    Observation {
-                        revision: document.revision.clone(),
-                        expires_at,
-                        is_overdue,
-                        cached: None,
-                        replaced: None,
-                    },
+                    Observation { revision: document.revision.clone(), expires_at, is_overdue, cached: None },
                 );
                 expires_at
             }
@@ -116,19 +101,14 @@ impl Observations {
 
     /// Records and caches a document that this process has just written, which restarts its ttl. Messages and
     /// documents without a ttl are forgotten instead.
-    pub(super) fn on_written(&self, key: &Key, document: Document, replaced: Option<Revision>) {
+    pub(super) fn on_written(&self, key: &Key, document: Document) {
         // Without a ttl there is no expiry to track, and a message's expiry concerns only its reader.
         if document.content.ttl.is_none() || key.collection == Collection::Message {
             return self.forget(key);
         }
         // Called only to record the revision. The write is new, so the store's timestamps are not needed.
         self.liveness(key, &document, None, || None);
-        if let Some(observation) = lock(&self.by_key).get_mut(key)
-            && observation.revision == document.revision
-        {
-            observation.cached = Some(document);
-            observation.replaced = replaced;
-        }
+        self.cache_document(key, document);
     }
 
     /// Remembers a document that was just observed, until another revision is seen.
@@ -201,44 +181,6 @@ mod tests {
     use super::*;
     use crate::{ManualClock, driver::Content};
 
-    const TTL: Duration = Duration::from_secs(1);
-
-    fn document(revision: &str) -> Document {
-        let content = Content {
-            value: "".into(),
-            version: "1".into(),
-            ttl: Some(TTL),
-            writes: 0,
-            written: None,
-            place: 0,
-            attachment: None,
-        };
-        Document { revision: revision.into(), content }
-    }
-
-    /// Returns the observations of a process that has replaced revision 1 of a lease with revision 2.
-    fn after_a_renewal(clock: Arc<ManualClock>) -> (Observations, Key) {
-        let observations = Observations::new(clock, Duration::ZERO);
-        let key = Key::new(Collection::Lease, "l", "");
-        observations.on_written(&key, document("2"), Some("1".into()));
-        (observations, key)
-    }
-
-    #[test]
-    fn a_late_read_leaves_the_written_document_cached() {
-        let (observations, key) = after_a_renewal(Arc::default());
-        observations.liveness(&key, &document("1"), None, || None);
-        assert_eq!(observations.cached_document(&key).map(|cached| cached.revision), Some("2".into()));
-    }
-
-    #[test]
-    fn a_restored_revision_does_not_expire_with_its_replacement() {
-        let clock = Arc::new(ManualClock::default());
-        let (observations, key) = after_a_renewal(clock.clone());
-        clock.advance(TTL);
-        assert_eq!(observations.liveness(&key, &document("1"), None, || None), Liveness::Live(TTL), "I3");
-    }
-
     /// Every candidacy has a unique key, so stale observations would otherwise accumulate without bound.
     #[test]
     fn forgets_only_unlisted_keys_within_the_selection() {
@@ -252,7 +194,16 @@ mod tests {
             Key::new(Collection::Lease, "a", ""),
         ];
         for key in &all {
-            observations.liveness(key, &document("1"), None, || None);
+            let content = Content {
+                value: "".into(),
+                version: "1".into(),
+                ttl: Some(Duration::from_secs(1)),
+                writes: 0,
+                written: None,
+                place: 0,
+                attachment: None,
+            };
+            observations.liveness(key, &Document { revision: "1".into(), content }, None, || None);
         }
         let left =
             |observations: &Observations| lock(&observations.by_key).keys().cloned().collect::<Vec<_>>();
