@@ -114,7 +114,7 @@ impl Backlog {
             match self.by_queue.entry(queue.clone()) {
                 Entry::Occupied(entry) => _ = entry.into_mut().others.insert(id),
                 Entry::Vacant(entry) => {
-                    _ = entry.insert(QueueCallers { oldest: id, others: BTreeSet::new() })
+                    entry.insert(QueueCallers { oldest: id, others: BTreeSet::new() });
                 }
             }
         }
