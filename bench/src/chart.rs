@@ -43,11 +43,11 @@ pub(crate) fn draw(page: &str) -> String {
     svg
 }
 
-/// The label of a bold row, and its ratio as text and as a number.
+/// The bold part of a row as its label, and its ratio as text and as a number.
 fn headline(line: &str) -> Option<(String, &str, f64)> {
     let cells: Vec<_> = line.split('|').map(str::trim).collect();
     let ["", what, _, baseline, _, ratio, ""] = cells[..] else { return None };
-    let what = what.strip_prefix("**")?.strip_suffix("**")?;
+    let (what, _) = what.strip_prefix("**")?.split_once("**")?;
     let label =
         format!("{what}, beside {baseline}").replace('`', "").replace('&', "&amp;").replace('<', "&lt;");
     Some((label, ratio, ratio.strip_suffix('×')?.parse().ok()?))
