@@ -134,6 +134,21 @@ impl<D: Documents> Shared<D> {
         DocumentEntry::new(document, liveness)
     }
 
+    /// Observes a document that a watch has reported, unless this process has extended it since. The old
+    /// revision would evict the written document, and cost the next renewal a round trip. After a restore, the
+    /// next read observes it.
+    fn observe_change(&self, key: &Key, document: Document) -> DocumentEntry {
+        let Content { version, writes, ttl, .. } = &document.content;
+        let is_overtaken = self
+            .observations
+            .cached_document(key)
+            .is_some_and(|cached| cached.content.version == *version && cached.content.writes > *writes);
+        match *ttl {
+            Some(ttl) if is_overtaken => DocumentEntry::new(document, Liveness::Live(ttl)),
+            _ => self.observe(key, document),
+        }
+    }
+
     /// Reads and observes a document, even an expired one. If it is absent, its observations are forgotten.
     async fn read(&self, key: &Key) -> Result<Option<DocumentEntry>, DriverError> {
         let cached_revision = || self.observations.cached_document(key).map(|cached| cached.revision);

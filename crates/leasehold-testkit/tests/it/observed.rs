@@ -34,6 +34,8 @@ struct Shelf {
     /// Whether the answer to a read takes a further poll.
     are_reads_slow: Arc<AtomicBool>,
     reads: Arc<AtomicUsize>,
+    /// What a watch reports next.
+    next_change: Arc<Mutex<Option<Change>>>,
 }
 
 impl Shelf {
@@ -51,6 +53,7 @@ impl Shelf {
             is_read_and_refused,
             are_reads_slow: Arc::default(),
             reads: Arc::default(),
+            next_change: Arc::default(),
         }
     }
 
@@ -142,7 +145,7 @@ impl Documents for Shelf {
     }
 
     async fn changes(&self) -> Result<Polling, DriverError> {
-        Ok(Polling(tokio::time::interval(self.capabilities.wake_up)))
+        Ok(Polling(tokio::time::interval(self.capabilities.wake_up), self.next_change.clone()))
     }
 
     async fn diagnose(&self) -> Result<Vec<Finding>, DriverError> {
@@ -151,7 +154,7 @@ impl Documents for Shelf {
 }
 
 #[derive(Debug)]
-struct Polling(tokio::time::Interval);
+struct Polling(tokio::time::Interval, Arc<Mutex<Option<Change>>>);
 
 impl Changes for Polling {
     async fn update(&mut self, _add: &[Topic], _remove: &[Topic]) -> Result<(), DriverError> {
@@ -160,7 +163,7 @@ impl Changes for Polling {
 
     async fn next(&mut self) -> Result<Change, DriverError> {
         self.0.tick().await;
-        Ok(Change::Missed)
+        Ok(self.1.lock().unwrap().take().unwrap_or(Change::Missed))
     }
 }
 
@@ -175,7 +178,47 @@ fn scene() -> (ManualClock, Shelf, Store) {
 mod cache {
     use super::*;
     use futures_util::FutureExt;
+    use leasehold_core::driver::Subscription;
     use leasehold_testkit::steps::{keep, win};
+
+    /// Returns the document of the only lease, as a watch reports it.
+    fn lease_as_change(shelf: &Shelf) -> Change {
+        let documents = shelf.documents.lock().unwrap();
+        let (key, document) = documents.iter().find(|(key, _)| key.collection == Collection::Lease).unwrap();
+        Change::Written(key.clone(), document.clone())
+    }
+
+    async fn report(shelf: &Shelf, store: &Store, change: Change) {
+        *shelf.next_change.lock().unwrap() = Some(change);
+        store.driver().subscribe().await.unwrap().next().await.unwrap();
+    }
+
+    #[tokio::test]
+    async fn a_watch_that_a_renewal_overtakes_costs_the_next_renewal_no_read() {
+        let (_, shelf, store) = scene();
+        let claim = win(&store, "l").await.claim;
+        let late_change = lease_as_change(&shelf);
+        keep(&store, &claim).await;
+        report(&shelf, &store, late_change).await;
+
+        shelf.reads.store(0, Ordering::Relaxed);
+        keep(&store, &claim).await;
+        assert_eq!(shelf.reads.load(Ordering::Relaxed), 0);
+    }
+
+    #[tokio::test]
+    async fn a_lease_that_a_restore_takes_back_to_an_earlier_renewal_expires() {
+        let (clock, shelf, store) = scene();
+        let claim = win(&store, "l").await.claim;
+        let backup = shelf.documents.lock().unwrap().clone();
+        keep(&store, &claim).await;
+        *shelf.documents.lock().unwrap() = backup;
+        report(&shelf, &store, lease_as_change(&shelf)).await;
+
+        assert_eq!(store.inspect(&claim.name).await.unwrap().claim(), Some(&claim));
+        clock.advance(Duration::from_hours(1));
+        assert!(win(&store, "l").await.claim.fence > claim.fence);
+    }
 
     #[tokio::test]
     async fn a_read_that_a_renewal_overtakes_costs_the_next_renewal_no_read() {

@@ -50,7 +50,7 @@ impl<D: Documents> Subscription for ObservedSubscription<D> {
             };
 
             let version = document.content.version.clone();
-            let observed = self.shared.observe(&key, document);
+            let observed = self.shared.observe_change(&key, document);
             if key.collection == Collection::Message {
                 return Ok(Event::Changed(key, observed.entry));
             }
