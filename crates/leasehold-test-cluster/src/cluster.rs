@@ -140,7 +140,7 @@ impl Cluster {
     }
 
     /// Creates a simulated database or service with this initial `state`, which outlives the replicas. Clone
-    /// it into the `main` of [`start`](Self::start).
+    /// it into the `main` of [`start`](Self::start). [`TestResource`] has an example.
     #[must_use]
     pub fn resource<T: Send + 'static>(&self, state: T) -> TestResource<T> {
         self.world.has_resource.set(true);
@@ -331,7 +331,7 @@ impl Cluster {
     /// you drop the future during the stop, the replica stays down.
     ///
     /// This also ends the faults that the test has injected into that replica, such as a
-    /// [pause](Self::pause).
+    /// [pause](Self::pause). [`crash`](Self::crash) has an example.
     ///
     /// # Panics
     /// If there is no such replica, or if its `main` has not succeeded after two simulated minutes without a

@@ -330,8 +330,9 @@ impl Lease {
     /// If the name returns, its fencing token is still higher than all before it, but the term has no
     /// predecessor. The hold that began the last term decides, and a lease with a note stays.
     ///
-    /// **On SQLite and etcd, no process of version 0.1.10 or earlier may use the same names**, because it would
-    /// count their tokens from 1 again. A store that is not built on a
+    /// **On SQLite, etcd and ZooKeeper, no process of version 0.1.10 or earlier may use the same names.** On the
+    /// first two, it would count their tokens from 1 again. On ZooKeeper, its late write could replace the lease
+    /// of a name that has returned. A store that is not built on a
     /// [`Driver`](crate::store::driver::Driver) ignores the setting.
     ///
     /// ```
