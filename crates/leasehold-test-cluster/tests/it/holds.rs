@@ -33,6 +33,13 @@ fn callers_that_leave_keep_the_order_and_cost_no_window() {
     run(seeds(6), async |cluster| on_one_clock(cluster, Scene::Leaving).await);
 }
 
+/// In this seed, another node's whole term runs between a node's release and the start of its watch.
+#[test]
+#[ignore = "takes long"]
+fn a_term_that_a_node_misses_after_its_release_costs_one_recheck() {
+    run(1_799_029_421_052..1_799_029_421_053, async |cluster| on_one_clock(cluster, Scene::Patient).await);
+}
+
 /// In this seed, the newcomer comes while the node of the first waiter still counts two callers that were cancelled.
 #[test]
 #[ignore = "takes long"]

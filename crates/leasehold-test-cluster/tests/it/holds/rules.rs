@@ -99,10 +99,17 @@ fn no_place_stays_idle(history: &History, settings: Settings) -> Result<(), Stri
 }
 
 /// Whether another node's whole term may have run before the caller's watch began. The caller then still counts that waiter.
+/// A watch begins at the arrival, or when the caller's own node releases the lease.
 fn may_have_missed_term(history: &History, settings: Settings, call: &Call) -> bool {
-    let around = call.arrived - requests(settings)..=call.arrived + requests(settings);
-    let mut foreign = history.terms.iter().filter(|term| history.calls[term.call].node != call.node);
-    foreign.any(|term| around.contains(&term.began) && around.contains(&term.ended.unwrap()))
+    let is_local = |term: &&TermRecord| history.calls[term.call].node == call.node;
+    let has_term_around = |watched: Instant| {
+        let around = watched - requests(settings)..=watched + requests(settings);
+        let mut foreign = history.terms.iter().filter(|term| !is_local(term));
+        foreign.any(|term| around.contains(&term.began) && around.contains(&term.ended.unwrap()))
+    };
+    let local_at_arrival = history.terms.iter().filter(is_local).rfind(|term| term.began <= call.arrived);
+    let released = local_at_arrival.and_then(|term| term.ended).filter(|ended| *ended > call.arrived);
+    has_term_around(call.arrived) || released.is_some_and(has_term_around)
 }
 
 fn callers_are_served_in_order(history: &History, settings: Settings) -> Result<(), String> {
