@@ -43,6 +43,15 @@ cases! {
     one_semaphore_is_served_through_a_peak: HotSemaphore,
 }
 
+/// In these seeds, callers cancel at ten times and at twice the capacity. A limit that keeps overshooting loses them.
+#[test]
+#[ignore = "takes long"]
+fn holds_of_several_round_trips_end_before_their_callers_cancel() {
+    for seed in [1_799_029_421_006, 1_799_029_421_051] {
+        run(seed..seed + 1, async |cluster| simulate(cluster, Hold::UsedName).await);
+    }
+}
+
 async fn simulate(cluster: &Cluster, hold: Hold) -> Result<(), BoxError> {
     let seed = cluster.seed() as usize;
     let limit = Limit::ALL[seed % Limit::ALL.len()];

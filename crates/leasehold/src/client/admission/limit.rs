@@ -114,6 +114,8 @@ pub(super) struct ConcurrencyLimit {
     quickest_miss: Duration,
     /// The last latency with few requests in flight, and when it was measured.
     unloaded: Option<(Duration, Instant)>,
+    /// Whether a missed target has lowered the limit since that was last underused.
+    has_overshot: bool,
 }
 
 impl Default for ConcurrencyLimit {
@@ -127,6 +129,7 @@ impl Default for ConcurrencyLimit {
             slow_since: None,
             quickest_miss: Duration::MAX,
             unloaded: None,
+            has_overshot: false,
         }
     }
 }
@@ -247,6 +250,7 @@ impl ConcurrencyLimit {
             if !is_half_used {
                 // The overload is over, for which impatient callers may have lowered the target.
                 self.target = self.target.max(USUAL_TARGET);
+                self.has_overshot = false;
             }
         } else {
             let is_target_out_of_reach = self.record_miss(now, sample);
@@ -307,9 +311,15 @@ impl ConcurrencyLimit {
     /// Raises the limit. Far below the target, it becomes one more than the old limit or the requests in
     /// flight, whichever is higher. Otherwise it grows in proportion to the headroom, plus one. The additive
     /// step evens out the shares of the nodes.
+    ///
+    /// After an overshoot, only that step remains. The headroom may be that of an acquire with one round trip,
+    /// and all nodes see it at once. If they took it, the latency would swing to several times the target. A
+    /// raised target is exempt, because a slow store has too few round trips for small steps.
     fn increase(&mut self, sample: Sample, latency: Duration) {
         self.limit = if latency < self.target / 2 {
             self.limit.max(sample.in_flight) + 1.0
+        } else if self.has_overshot && self.target <= USUAL_TARGET {
+            self.limit.max(sample.in_flight.min(sample.limit) + 1.0)
         } else {
             self.limit.max(self.limit_for_target(sample, latency) + 1.0)
         };
@@ -317,6 +327,7 @@ impl ConcurrencyLimit {
 
     /// Lowers the limit, but not below the [low limit](Self::low_limit).
     fn decrease(&mut self, sample: Sample, latency: Duration) {
+        self.has_overshot = true;
         self.limit =
             self.limit.min(self.limit_for_target(sample, latency).max(self.low_limit(sample.latency)));
     }
