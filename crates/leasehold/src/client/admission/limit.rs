@@ -46,6 +46,9 @@ const MIN_TARGET: Duration = Duration::from_millis(100);
 const SLOW_AFTER_TARGETS: u32 = 5;
 /// The longest such delay.
 const MAX_SLOW_AFTER: Duration = Duration::from_secs(5);
+/// How long after a missed target the limit grows at its full pace again. That covers one swing of the latency
+/// at a saturated store. It must end, because a store with room also misses the target now and then.
+const GROWTH_RECOVERY: Duration = Duration::from_secs(3);
 /// How long a latency measured with few requests in flight stays valid. It expires because other nodes' load may
 /// have inflated it.
 const UNLOADED_LATENCY_MAX_AGE: Duration = Duration::from_secs(30);
@@ -114,8 +117,8 @@ pub(super) struct ConcurrencyLimit {
     quickest_miss: Duration,
     /// The last latency with few requests in flight, and when it was measured.
     unloaded: Option<(Duration, Instant)>,
-    /// Whether a missed target has lowered the limit since that was last underused.
-    has_overshot: bool,
+    /// When a request last missed the target, without raising it.
+    missed_at: Option<Instant>,
 }
 
 impl Default for ConcurrencyLimit {
@@ -129,7 +132,7 @@ impl Default for ConcurrencyLimit {
             slow_since: None,
             quickest_miss: Duration::MAX,
             unloaded: None,
-            has_overshot: false,
+            missed_at: None,
         }
     }
 }
@@ -246,11 +249,10 @@ impl ConcurrencyLimit {
             if !is_shorter_kind {
                 self.forget_misses();
             }
-            self.increase(sample, average.max(sample.latency));
+            self.increase(now, sample, average.max(sample.latency));
             if !is_half_used {
                 // The overload is over, for which impatient callers may have lowered the target.
                 self.target = self.target.max(USUAL_TARGET);
-                self.has_overshot = false;
             }
         } else {
             let is_target_out_of_reach = self.record_miss(now, sample);
@@ -259,6 +261,7 @@ impl ConcurrencyLimit {
                 // exceed the targets of those nodes, which would then raise theirs in turn.
                 self.raise_target(self.quickest_miss);
             } else {
+                self.missed_at = Some(now);
                 self.decrease(sample, latency);
             }
         }
@@ -309,25 +312,31 @@ impl ConcurrencyLimit {
     }
 
     /// Raises the limit. Far below the target, it becomes one more than the old limit or the requests in
-    /// flight, whichever is higher. Otherwise it grows in proportion to the headroom, plus one. The additive
-    /// step evens out the shares of the nodes.
-    ///
-    /// After an overshoot, only that step remains. The headroom may be that of an acquire with one round trip,
-    /// and all nodes see it at once. If they took it, the latency would swing to several times the target. A
-    /// raised target is exempt, because a slow store has too few round trips for small steps.
-    fn increase(&mut self, sample: Sample, latency: Duration) {
+    /// flight, whichever is higher. Otherwise it grows with the headroom, plus one. The additive step evens out
+    /// the shares of the nodes.
+    fn increase(&mut self, now: Instant, sample: Sample, latency: Duration) {
         self.limit = if latency < self.target / 2 {
             self.limit.max(sample.in_flight) + 1.0
-        } else if self.has_overshot && self.target <= USUAL_TARGET {
-            self.limit.max(sample.in_flight.min(sample.limit) + 1.0)
         } else {
-            self.limit.max(self.limit_for_target(sample, latency) + 1.0)
+            let growth = self.target.div_duration_f64(latency).powf(self.pace(now));
+            self.limit.max(sample.in_flight.min(sample.limit).mul_add(growth, 1.0))
         };
+    }
+
+    /// Returns how much of the headroom the limit may take: none just after a miss, and all of it (1) later.
+    ///
+    /// The headroom may be that of an acquire with one round trip, and all nodes see it at once. If they kept
+    /// taking it, the latency would swing to several times the target. A raised target is exempt, because a
+    /// slow store has too few round trips for small steps.
+    fn pace(&self, now: Instant) -> f64 {
+        match self.missed_at {
+            Some(at) if self.target <= USUAL_TARGET => (now - at).div_duration_f64(GROWTH_RECOVERY).min(1.0),
+            _ => 1.0,
+        }
     }
 
     /// Lowers the limit, but not below the [low limit](Self::low_limit).
     fn decrease(&mut self, sample: Sample, latency: Duration) {
-        self.has_overshot = true;
         self.limit =
             self.limit.min(self.limit_for_target(sample, latency).max(self.low_limit(sample.latency)));
     }
