@@ -200,8 +200,8 @@ pub(crate) struct Permit {
 impl Permit {
     /// Ends an acquire request that has succeeded, and adapts the limit to its latency. Other requests are not
     /// measured. A read can be quick at a store whose writes wait in a long queue.
-    pub(super) fn succeed(mut self) {
-        self.verdict = Verdict::Acquired;
+    pub(super) fn succeed(mut self, is_granted: bool) {
+        self.verdict = if is_granted { Verdict::Granted } else { Verdict::NotGranted };
     }
 
     /// Ends a request that has failed. An error that the store has answered says nothing about its load. Nor

@@ -519,7 +519,8 @@ fn on(error: StoreError, lease: Option<&LeaseName>) -> StoreError {
 fn end_acquire(permit: Permit, answer: Option<&Acquire>) {
     match answer {
         Some(Acquire::Refused(error) | Acquire::Unknown(error)) => permit.fail(error),
-        Some(Acquire::Granted(_) | Acquire::Held(_)) | None => permit.succeed(),
+        Some(Acquire::Granted(_)) => permit.succeed(true),
+        Some(Acquire::Held(_)) | None => permit.succeed(false),
     }
 }
 

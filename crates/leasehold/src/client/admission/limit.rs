@@ -46,7 +46,7 @@ const MIN_TARGET: Duration = Duration::from_millis(100);
 const SLOW_AFTER_TARGETS: u32 = 5;
 /// The longest such delay.
 const MAX_SLOW_AFTER: Duration = Duration::from_secs(5);
-/// How long after a missed target the limit grows at its full pace again. That covers one swing of the latency
+/// How long after a missed target every answer raises the limit at the full pace again. That covers one swing of the latency
 /// at a saturated store. It must end, because a store with room also misses the target now and then.
 const GROWTH_RECOVERY: Duration = Duration::from_secs(3);
 /// How long a latency measured with few requests in flight stays valid. It expires because other nodes' load may
@@ -72,6 +72,7 @@ pub(super) struct Sample {
     /// The requests still in flight when it ended.
     pub(super) in_flight_at_end: f64,
     pub(super) has_succeeded: bool,
+    pub(super) is_granted: bool,
     /// Whether callers were waiting for a turn when it ended.
     pub(super) has_backlog: bool,
 }
@@ -117,8 +118,8 @@ pub(super) struct ConcurrencyLimit {
     quickest_miss: Duration,
     /// The last latency with few requests in flight, and when it was measured.
     unloaded: Option<(Duration, Instant)>,
-    /// When a request last missed the target, without raising it.
-    missed_at: Option<Instant>,
+    /// When a request last missed the target without raising it, and whether it was granted.
+    last_miss: Option<(Instant, bool)>,
 }
 
 impl Default for ConcurrencyLimit {
@@ -132,7 +133,7 @@ impl Default for ConcurrencyLimit {
             slow_since: None,
             quickest_miss: Duration::MAX,
             unloaded: None,
-            missed_at: None,
+            last_miss: None,
         }
     }
 }
@@ -261,7 +262,7 @@ impl ConcurrencyLimit {
                 // exceed the targets of those nodes, which would then raise theirs in turn.
                 self.raise_target(self.quickest_miss);
             } else {
-                self.missed_at = Some(now);
+                self.last_miss = Some((now, sample.is_granted));
                 self.decrease(sample, latency);
             }
         }
@@ -318,19 +319,23 @@ impl ConcurrencyLimit {
         self.limit = if latency < self.target / 2 {
             self.limit.max(sample.in_flight) + 1.0
         } else {
-            let growth = self.target.div_duration_f64(latency).powf(self.pace(now));
+            let headroom = self.target.div_duration_f64(latency);
+            let growth = headroom.powf(self.pace(now, sample)).min(headroom);
             self.limit.max(sample.in_flight.min(sample.limit).mul_add(growth, 1.0))
         };
     }
 
-    /// Returns how much of the headroom the limit may take: none just after a miss, and all of it (1) later.
+    /// Returns how much of a sample's headroom the limit may take, from 0 to 1.
     ///
-    /// The headroom may be that of an acquire with one round trip, and all nodes see it at once. If they kept
-    /// taking it, the latency would swing to several times the target. A raised target is exempt, because a
-    /// slow store has too few round trips for small steps.
-    fn pace(&self, now: Instant) -> f64 {
-        match self.missed_at {
-            Some(at) if self.target <= USUAL_TARGET => (now - at).div_duration_f64(GROWTH_RECOVERY).min(1.0),
+    /// Grants and other answers can differ by a round trip. If the nodes of a saturated store kept taking the
+    /// headroom of the shorter kind, the latency of the longer would swing to several times the target. So after
+    /// a miss of one kind, the other counts for little. A raised target is exempt, because a slow store has too
+    /// few round trips for small steps.
+    fn pace(&self, now: Instant, sample: Sample) -> f64 {
+        match self.last_miss {
+            Some((at, was_granted)) if was_granted != sample.is_granted && self.target <= USUAL_TARGET => {
+                (now - at).div_duration_f64(GROWTH_RECOVERY).min(1.0)
+            }
             _ => 1.0,
         }
     }

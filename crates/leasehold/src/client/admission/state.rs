@@ -54,8 +54,10 @@ pub(crate) enum Class {
 pub(super) enum Verdict {
     /// Nothing. It was cancelled, or has had any answer but that of a successful acquire.
     None,
-    /// An acquire request has succeeded. The limit adapts to its latency.
-    Acquired,
+    /// An acquire request has got its lease. The limit adapts to its latency.
+    Granted,
+    /// Like `Granted`, but the lease was held, or was not new.
+    NotGranted,
     Unanswered,
 }
 
@@ -268,7 +270,7 @@ impl State {
         debug_assert!(self.in_flight > 0, "a request has ended twice");
         self.in_flight -= 1;
         self.last_progress = Some(now);
-        let has_succeeded = verdict == Verdict::Acquired;
+        let has_succeeded = matches!(verdict, Verdict::Granted | Verdict::NotGranted);
         let has_counted = self.window.end(now, sent.number, has_succeeded);
         if has_counted && verdict != Verdict::None {
             let sample = Sample {
@@ -277,6 +279,7 @@ impl State {
                 limit: sent.limit,
                 in_flight_at_end: self.window.len() as f64,
                 has_succeeded,
+                is_granted: verdict == Verdict::Granted,
                 has_backlog: self.has_task,
             };
             self.limit.update(now, sample);

@@ -80,6 +80,7 @@ impl Fleet {
                     limit,
                     in_flight_at_end: self.in_flight[node] as f64,
                     has_succeeded: true,
+                    is_granted: true,
                     has_backlog: true,
                 };
                 self.limits[node].update(now, sample);

@@ -37,7 +37,7 @@ fn holds_leave_room_for_elections() {
     let (mut state, now) = (State::new(0), Instant::now());
     let mut in_flight = VecDeque::from(send_all(&mut state, now, Class::Hold));
     for _ in 0..2 * MAX_LIMIT {
-        state.on_end(now, in_flight.pop_front().unwrap(), Verdict::Acquired);
+        state.on_end(now, in_flight.pop_front().unwrap(), Verdict::Granted);
         in_flight.extend(send_all(&mut state, now, Class::Hold));
     }
     assert_eq!(in_flight.len(), MAX_LIMIT);
@@ -50,7 +50,7 @@ fn requests_that_were_overtaken_take_no_room() {
     let hanging = send_all(&mut state, begun, Class::Hold);
     let later = state.try_send(begun + SECOND, Class::Ongoing, 0).unwrap();
     let now = begun + SECOND + SECOND / 100;
-    state.on_end(now, later, Verdict::Acquired);
+    state.on_end(now, later, Verdict::Granted);
     assert!(send_all(&mut state, now, Class::Hold).len() >= hanging.len());
 }
 
@@ -60,7 +60,7 @@ fn the_timeout_of_a_request_that_was_overtaken_leaves_the_limit_alone() {
     let limit = state.limit.get();
     let hanging = state.try_send(begun, Class::Hold, 0).unwrap();
     let later = state.try_send(begun + SECOND, Class::Ongoing, 0).unwrap();
-    state.on_end(begun + SECOND, later, Verdict::Acquired);
+    state.on_end(begun + SECOND, later, Verdict::Granted);
     state.on_end(begun + 2 * SECOND, hanging, Verdict::Unanswered);
     assert!(state.limit.get() >= limit);
 }

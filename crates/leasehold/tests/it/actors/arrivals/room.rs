@@ -35,15 +35,17 @@ async fn a_latency_that_jumps_or_flaps_fails_no_call() {
 /// An acquire of a new name takes two round trips, so the headroom below the target is small.
 #[tokio::test(start_paused = true)]
 #[ignore = "takes long"]
-async fn a_far_store_that_was_slow_for_a_second_soon_serves_a_rising_load() {
+async fn a_far_store_with_spikes_of_latency_soon_serves_a_rising_load() {
     let stage = Stage::new();
     let fleet = Fleet::start(&stage, Server::new(&stage, None, TimeLimit::OfRedis), 1).await;
     fleet.server.set_distance(|_| 150 * MS);
     fleet.offer(REQUESTS, 10, 4 * SECOND).await;
-    let quick_at = Instant::now() + SECOND;
-    fleet.server.set_distance(move |_| if Instant::now() < quick_at { 400 * MS } else { 150 * MS });
-    let calls = fleet.offer(REQUESTS, 150, 10 * SECOND).await;
-    assert_eq!(failed(calls.iter().filter(|call| call.begun > quick_at + 5 * SECOND)), 0, "I20");
+    let begun = Instant::now();
+    fleet
+        .server
+        .set_distance(move |_| if begun.elapsed().as_millis() % 2000 < 300 { 300 * MS } else { 150 * MS });
+    let calls = fleet.offer(REQUESTS, 150, 15 * SECOND).await;
+    assert_eq!(failed(calls.iter().filter(|call| call.begun > begun + 10 * SECOND)), 0, "I19");
 }
 
 #[tokio::test(start_paused = true)]
