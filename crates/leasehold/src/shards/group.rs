@@ -48,7 +48,7 @@ use leasehold_core::{
     AttemptId, Candidacy, LeaseName, LeaseRecord, NameSet, Predecessor, Scope, StoreError, StoreErrorKind,
     Verb, campaign::Defeat,
 };
-use moving::Leaving;
+use moving::{Leaving, UnfitLead};
 use ractor::{Actor, ActorCell, ActorProcessingErr, ActorRef, SupervisionEvent};
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -167,6 +167,7 @@ pub(super) struct Group {
     /// The share to announce. Dropping it leaves the roster, and ends the actor.
     share_tx: Option<watch::Sender<Share>>,
     leaving: Option<Leaving>,
+    unfit_lead: Option<UnfitLead>,
     invitations: Invitations,
     /// Notified so that the settings of new members are read.
     members_changed: Arc<Notify>,
@@ -268,6 +269,7 @@ impl Actor for GroupActor {
             recheck_layout,
             share_tx: Some(share_tx),
             leaving: None,
+            unfit_lead: None,
             members_changed,
             group_hold,
             alarm: Alarm::with_callback(move || drop(me.cast(GroupMsg::Reconcile))),
@@ -586,6 +588,7 @@ impl Group {
             self.pass_on_unready_guard(now);
         }
         self.follow_shards(now);
+        self.invite_further_successors(now);
         let is_balanced = self.balance(now);
         if !is_balanced || vacant > 0 {
             self.reconcile_at(now + TICK.max(self.debounce()));

@@ -29,6 +29,18 @@ use tokio::time::Instant;
 /// The log target. Users filter by it, so it does not follow the path of this module.
 const TARGET: &str = "leasehold::shards::group";
 
+/// How long an unfit holder invites one member before it tries the next. That exceeds the longest pause between
+/// two handoffs of its health check.
+const INVITATION_TURN: Duration = Duration::from_secs(12);
+
+/// The time in which this replica is unfit and still leads shards, although other members take shards.
+#[derive(Clone, Copy)]
+pub(super) struct UnfitLead {
+    since: Instant,
+    /// When the invitations are next sent or renewed.
+    invite_at: Instant,
+}
+
 /// The state of a replica that is leaving its group.
 pub(super) struct Leaving {
     departure: Departure,
@@ -139,6 +151,31 @@ impl Group {
             let _ = self.me.cast(GroupMsg::SendInvitations);
         }
         self.invitations.add(member, shard);
+    }
+
+    /// Invites the other members in turn to the shards that this replica leads although it is unfit.
+    ///
+    /// Its health check hands a shard to any candidate, but only the standby campaigns by itself. If that cannot
+    /// warm up, and has too few shards to blame itself, no other member would ever be asked.
+    pub(super) fn invite_further_successors(&mut self, now: Instant) {
+        let should_hand_over = !self.settings.health.is_fit() && self.view.taker().is_none();
+        if !should_hand_over || !self.local_shards.values().any(LocalShard::leads) {
+            self.unfit_lead = None;
+            return;
+        }
+        let UnfitLead { since, mut invite_at } =
+            self.unfit_lead.unwrap_or(UnfitLead { since: now, invite_at: now + INVITATION_TURN });
+        if now >= invite_at {
+            invite_at = now + self.invitations.valid_for / 2;
+            let turn = (now - since).div_duration_f64(INVITATION_TURN) as usize;
+            for (name, _) in self.destinations() {
+                if let Some(member) = self.view.successors(&name).into_iter().cycle().nth(turn) {
+                    self.invite(&member, &name);
+                }
+            }
+        }
+        self.unfit_lead = Some(UnfitLead { since, invite_at });
+        self.reconcile_at(invite_at);
     }
 
     /// Tells the election of each moving shard which of its possible successors no longer take shards.

@@ -2,8 +2,12 @@
 
 use super::fleet::{Fleet, SETTLED};
 use crate::actors::stage::SECOND;
-use leasehold::{BoxError, LeaseName, store::Roster};
-use tokio::time::sleep;
+use leasehold::{
+    BoxError, LeaseName,
+    extension::{Health, Unfit},
+    store::Roster,
+};
+use tokio::{sync::watch, time::sleep};
 
 /// Returns how many shards a new member gets of its eight, if so many of them fail at once, and whether it is in quarantine.
 async fn join_beside_bad_shards(count: usize) -> (usize, bool) {
@@ -89,4 +93,29 @@ async fn a_member_with_the_weight_0_drains_beside_one_that_cannot_warm_up() {
     fleet.replicas["r0"].shards.set_weight(0);
     sleep(2 * SETTLED).await;
     assert_eq!(fleet.loads(), [0, 0, 12]);
+}
+
+/// One shard is too few for a quarantine, so the members that cannot warm up stay in the plan. Each of the three
+/// is the sound one in turn, so in two of the runs, the standby is not.
+#[tokio::test(start_paused = true)]
+async fn an_unfit_holder_finds_the_only_member_that_can_warm_up() {
+    for (keeps_warm, sound) in [false, true].into_iter().flat_map(|warm| ["a", "b", "c"].map(|id| (warm, id)))
+    {
+        let (unfit_tx, unfit_rx) = watch::channel(None);
+        let health = Health::new(unfit_rx, |_| Box::pin(async { Ok(()) }));
+        let mut fleet = Fleet::new(1);
+        fleet.join_with("holder", |group| group.keep_warm(keeps_warm).health(health)).await;
+        fleet.until_led().await;
+        for id in ["a", "b", "c"] {
+            let warm_up = move |shard| async move {
+                if id == sound { Ok::<u32, BoxError>(shard) } else { Err("no route".into()) }
+            };
+            fleet.join_with(id, |group| group.keep_warm(keeps_warm).warm_up(warm_up)).await;
+        }
+        sleep(SETTLED).await;
+        assert_eq!(fleet.replicas["holder"].shards.leading(), [0]);
+        unfit_tx.send_replace(Some(Unfit { why: "expired".into(), is_certain: true }));
+        sleep(40 * SECOND).await;
+        assert_eq!(fleet.replicas[sound].shards.leading(), [0], "I19: {sound}, keep_warm: {keeps_warm}");
+    }
 }
