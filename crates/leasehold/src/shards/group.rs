@@ -514,8 +514,13 @@ impl Group {
     }
 
     /// Records the progress of a warm-up as evidence of this replica's health, and logs a failure.
-    fn on_warm_up(&mut self, name: &LeaseName, progress: WarmUpProgress, now: Instant) {
-        let failure = self.member_health.on_warm_up(name, progress, now);
+    fn on_warm_up(&mut self, name: &LeaseName, mut progress: WarmUpProgress, now: Instant) {
+        let mut failure = None;
+        if self.view.is_further_successor(name) && progress.error().is_some() {
+            // The shard has failed on its standby too, so it is no evidence against this replica.
+            failure = std::mem::replace(&mut progress, WarmUpProgress::Cancelled).error().cloned();
+        }
+        let failure = self.member_health.on_warm_up(name, progress, now).or(failure);
         if let Some(error) = failure.as_deref() {
             let incidents = self.settings.node.store_handle().incidents();
             log_or_count!(

@@ -29,14 +29,16 @@ use tokio::time::Instant;
 /// The log target. Users filter by it, so it does not follow the path of this module.
 const TARGET: &str = "leasehold::shards::group";
 
-/// How long an unfit holder invites one member before it tries the next. That exceeds the longest pause between
-/// two handoffs of its health check.
-const INVITATION_TURN: Duration = Duration::from_secs(12);
+/// How long an unfit holder must have given no shard away before it doubles the members that it invites. That
+/// exceeds the longest pause between two handoffs of its health check.
+const INVITATION_ROUND: Duration = Duration::from_secs(12);
 
-/// The time in which this replica is unfit and still leads shards, although other members take shards.
+/// A time in which this replica is unfit and keeps its shards, although other members take shards.
 #[derive(Clone, Copy)]
 pub(super) struct UnfitLead {
     since: Instant,
+    /// How many shards it leads.
+    shards: usize,
     /// When the invitations are next sent or renewed.
     invite_at: Instant,
 }
@@ -153,29 +155,32 @@ impl Group {
         self.invitations.add(member, shard);
     }
 
-    /// Invites the other members in turn to the shards that this replica leads although it is unfit.
+    /// Invites ever more members to the shards that this replica keeps although it is unfit.
     ///
     /// Its health check hands a shard to any candidate, but only the standby campaigns by itself. If that cannot
     /// warm up, and has too few shards to blame itself, no other member would ever be asked.
     pub(super) fn invite_further_successors(&mut self, now: Instant) {
-        let should_hand_over = !self.settings.health.is_fit() && self.view.taker().is_none();
-        if !should_hand_over || !self.local_shards.values().any(LocalShard::leads) {
-            self.unfit_lead = None;
+        let previous = self.unfit_lead.take();
+        if self.settings.health.is_fit() || self.view.taker().is_some() {
             return;
         }
-        let UnfitLead { since, mut invite_at } =
-            self.unfit_lead.unwrap_or(UnfitLead { since: now, invite_at: now + INVITATION_TURN });
-        if now >= invite_at {
-            invite_at = now + self.invitations.valid_for / 2;
-            let turn = (now - since).div_duration_f64(INVITATION_TURN) as usize;
+        let shards = self.local_shards.values().filter(|shard| shard.leads()).count();
+        if shards == 0 {
+            return;
+        }
+        let new_lead = UnfitLead { since: now, shards, invite_at: now + INVITATION_ROUND };
+        let mut lead = previous.filter(|lead| lead.shards == shards).unwrap_or(new_lead);
+        if now >= lead.invite_at {
+            lead.invite_at = now + self.invitations.valid_for / 2;
+            let rounds = (now - lead.since).div_duration_f64(INVITATION_ROUND) as u32;
             for (name, _) in self.destinations() {
-                if let Some(member) = self.view.successors(&name).into_iter().cycle().nth(turn) {
+                for member in self.view.further_successors(&name, 2_usize.saturating_pow(rounds)) {
                     self.invite(&member, &name);
                 }
             }
         }
-        self.unfit_lead = Some(UnfitLead { since, invite_at });
-        self.reconcile_at(invite_at);
+        self.unfit_lead = Some(lead);
+        self.reconcile_at(lead.invite_at);
     }
 
     /// Tells the election of each moving shard which of its possible successors no longer take shards.

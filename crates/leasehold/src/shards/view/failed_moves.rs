@@ -5,7 +5,10 @@
 //! asks another member. The receiver does not expect that shard, so the holder *invites* it to campaign.
 
 use super::{Shard, View};
-use crate::shards::assignment::{Member, by_load};
+use crate::{
+    presence::Share,
+    shards::assignment::{Member, by_load},
+};
 use leasehold_core::{LeaseName, ReplicaId};
 use std::time::Duration;
 
@@ -79,6 +82,25 @@ impl View {
             return shard.target.clone();
         }
         self.successors(name).into_iter().cycle().nth(shard.failed_moves as usize)
+    }
+
+    /// Returns the first `count` members that an unfit holder invites to this shard. It invites none to a
+    /// suspect, because an invitation would override the pause that may follow.
+    pub(in crate::shards) fn further_successors(&self, name: &LeaseName, count: usize) -> Vec<ReplicaId> {
+        if self.shards.get(name).is_none_or(|shard| shard.is_suspect) {
+            return Vec::new();
+        }
+        self.successors(name).into_iter().take(count).collect()
+    }
+
+    /// Returns whether only the invitation of an unfit holder can have made this replica a candidate.
+    pub(in crate::shards) fn is_further_successor(&self, name: &LeaseName) -> bool {
+        let Some(shard) = self.shards.get(name) else { return false };
+        let share = shard.holder().and_then(|holder| self.members.get(holder));
+        let me = Some(&self.me);
+        matches!(share, Some(Share::Quarantined(_)))
+            && shard.target.as_ref() != me
+            && shard.standby.as_ref() != me
     }
 
     /// Returns whether the receiver must be invited to campaign, because its own plan may assign the shard

@@ -119,3 +119,25 @@ async fn an_unfit_holder_finds_the_only_member_that_can_warm_up() {
         assert_eq!(fleet.replicas[sound].shards.leading(), [0], "I19: {sound}, keep_warm: {keeps_warm}");
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn shards_of_an_unfit_holder_that_warm_up_nowhere_put_no_member_in_quarantine() {
+    let (unfit_tx, unfit_rx) = watch::channel(None);
+    let health = Health::new(unfit_rx, |_| Box::pin(async { Ok(()) }));
+    let warm_up = |shard| async move {
+        if shard < 4 { Err("no such tenant".into()) } else { Ok::<u32, BoxError>(shard) }
+    };
+    let mut fleet = Fleet::new(20);
+    fleet.join_with("holder", |group| group.health(health)).await;
+    fleet.until_led().await;
+    for member in 0..4 {
+        fleet.join_with(&format!("m{member:02}"), |group| group.warm_up(warm_up)).await;
+    }
+    sleep(2 * SETTLED).await;
+    unfit_tx.send_replace(Some(Unfit { why: "expired".into(), is_certain: true }));
+    sleep(2 * SETTLED).await;
+    assert_eq!(fleet.replicas["holder"].shards.leading(), [0, 1, 2, 3]);
+    let members = fleet.stage.memory.candidates(&LeaseName::new("g/members").unwrap()).await.unwrap();
+    let in_quarantine = members.iter().filter(|member| member.priority < 0);
+    assert_eq!(in_quarantine.map(|member| member.replica.as_str()).collect::<Vec<_>>(), ["holder"]);
+}
