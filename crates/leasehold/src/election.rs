@@ -45,7 +45,7 @@ use crate::{
     context::Context,
     departure::{Departure, Successors},
     handoff::Requester,
-    health::Health,
+    health::{FurtherSuccessors, Health},
     holding::holder::{HolderArgs, HolderMsg, LeaseHolder, Settings, TermEvent, TermReport},
     observe::{
         event::{Happening, WorkerOutcome},
@@ -131,6 +131,8 @@ pub(crate) struct ElectionArgs {
     pub(crate) priority: i32,
     /// The group's limit on acquire requests. Set only for the election of a shard.
     pub(crate) pacer: Option<Pacer>,
+    /// Set only for the election of a shard.
+    pub(crate) further_successors: Option<FurtherSuccessors>,
     pub(crate) settings: Settings,
     pub(crate) factory: Arc<dyn WorkerFactory>,
     pub(crate) standings: StandingFeed,

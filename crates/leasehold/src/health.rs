@@ -7,9 +7,11 @@
 //! The evidence comes from *checks*: watch channels that contain `Some` while something is wrong.
 
 mod probes;
+mod successors;
 mod witness;
 
 pub(crate) use probes::Probes;
+pub(crate) use successors::{FurtherSuccessors, NextSuccessor};
 pub use witness::{Ring, Witnesses};
 
 use crate::{
@@ -22,7 +24,7 @@ use futures_util::{StreamExt, stream::FuturesUnordered};
 use leasehold_core::{
     BoxFuture, ReplicaId, TraceContext,
     driver::link::backoff,
-    handoff::{Ask, HandoffId, Otherwise, Step, To},
+    handoff::{Ask, Ending, HandoffId, Kept, Otherwise, Step, To},
 };
 use std::{fmt, sync::Arc, time::Duration};
 use tokio::{
@@ -261,24 +263,29 @@ impl Health {
     }
 
     /// Asks for a handoff repeatedly while this replica is unfit and another could take over. Never returns.
+    /// `further_successors` is set for a shard.
     pub(crate) async fn step_aside(
         self,
         store_latency: impl Fn() -> Duration,
         hand_off: impl Fn(Box<Ask>, Requester),
+        further_successors: Option<FurtherSuccessors>,
     ) {
+        let mut unfit_since = None;
         let mut retry_backoff = backoff(MIN_BACKOFF, MAX_BACKOFF);
         let mut previous_latency = Duration::ZERO;
 
         loop {
             let next_change = self.changed();
             if self.handoff_reason().is_none() {
+                unfit_since = None;
                 next_change.await;
                 continue;
             }
+            let since = *unfit_since.get_or_insert_with(Instant::now);
 
             // If the fault affects all replicas, give the others time to notice it too.
             sleep(SHARED_FAULT_DELAY).await;
-            let mut permit = self.0.handoffs.acquire().await.ok();
+            let permit = self.0.handoffs.acquire().await.ok();
             let Some(reason) = self.handoff_reason() else { continue };
 
             // The timeout grows with the latency, so use the lower of two measurements. Otherwise one slow
@@ -288,35 +295,60 @@ impl Health {
             // Count the back-off from the start of the search for a successor, because the candidates may
             // change during a long one.
             let next_attempt_at = Instant::now() + retry_backoff.next_delay();
-            let request = handoff_request(reason, latency);
-            let (progress_tx, mut progress_rx) = mpsc::unbounded_channel();
-            let requester = Requester {
-                id: HandoffId::random(),
-                progress: Callback::new(move |progress| drop(progress_tx.send(progress))),
-            };
-            hand_off(Box::new(request), requester);
-
-            wait_for_handoff(&mut progress_rx, &mut permit).await;
-            drop(permit);
+            let search = run_handoff(handoff_request(reason, latency), permit, &hand_off).await;
+            if let Some(successors) = &further_successors
+                && since.elapsed() >= successors::ASK_AFTER
+            {
+                successors.ask_in_turn(&self, search, latency, &hand_off).await;
+            }
             sleep_until(next_attempt_at).await;
         }
     }
 }
 
-/// Waits until a handoff has ended or was refused.
+/// How one handoff's search for a successor went.
+#[derive(Default)]
+struct Search {
+    /// The candidates that got a proposal.
+    asked: Vec<ReplicaId>,
+    /// How many of them have declined.
+    declines: usize,
+    /// Whether this replica still leads, because no candidate was ready.
+    found_nobody: bool,
+}
+
+/// Requests a handoff, and waits until it has ended or was refused.
 ///
 /// Releases `permit` early if the handoff stalls after a successor was chosen, so that a worker that is slow
 /// to end does not hold up the other leases.
-async fn wait_for_handoff(
-    progress_rx: &mut mpsc::UnboundedReceiver<Progress>,
-    permit: &mut Option<SemaphorePermit<'_>>,
-) {
+async fn run_handoff(
+    request: Ask,
+    mut permit: Option<SemaphorePermit<'_>>,
+    hand_off: &impl Fn(Box<Ask>, Requester),
+) -> Search {
+    let (progress_tx, mut progress_rx) = mpsc::unbounded_channel();
+    let progress = Callback::new(move |progress| drop(progress_tx.send(progress)));
+    hand_off(Box::new(request), Requester { id: HandoffId::random(), progress });
+
+    let mut search = Search::default();
     let mut is_successor_chosen = false;
     loop {
         match timeout(STALLED_AFTER, progress_rx.recv()).await {
-            // The worker is asked to stop only once a successor is ready.
-            Ok(Some(Progress::Step { step, .. })) => is_successor_chosen |= step == Step::Quiescing,
-            Ok(_) => break,
+            Ok(Some(Progress::Step { step, .. })) => match step {
+                Step::Proposed(candidate) => search.asked.push(candidate),
+                Step::Declined(..) => search.declines += 1,
+                // The worker is asked to stop only once a successor is ready.
+                Step::Quiescing => is_successor_chosen = true,
+                _ => {}
+            },
+            Ok(Some(Progress::Ended(handover))) => {
+                search.found_nobody = matches!(
+                    handover.ending,
+                    Ending::Aborted(Kept::NobodyReady | Kept::NoCandidates | Kept::NotACandidate)
+                );
+                return search;
+            }
+            Ok(_) => return search,
             Err(_elapsed) if is_successor_chosen => drop(permit.take()),
             Err(_elapsed) => {}
         }

@@ -9,6 +9,7 @@ use crate::{
     client::admission::Lane,
     departure::{Departure, Successors},
     error::{ConfigError, StartError},
+    health::FurtherSuccessors,
     lease_options::{LeaseOptions, lease_option_setters},
     node::Node,
     observe::standing::Standings,
@@ -70,6 +71,7 @@ struct ShardGroup {
     supervisor: ActorCell,
     /// Limits the concurrent acquire requests of all the group's elections.
     pacer: Pacer,
+    further_successors: FurtherSuccessors,
 }
 
 /// The error returned when an election cannot be started. Nothing has been sent to the store.
@@ -130,10 +132,16 @@ impl ElectionBuilder {
         self,
         group: ActorCell,
         pacer: Pacer,
+        further_successors: FurtherSuccessors,
         options: LeaseOptions,
         warm_up: Option<WarmUp>,
     ) -> Self {
-        Self { options, warm_up, group: Some(ShardGroup { supervisor: group, pacer }), ..self }
+        Self {
+            options,
+            warm_up,
+            group: Some(ShardGroup { supervisor: group, pacer, further_successors }),
+            ..self
+        }
     }
 
     /// Makes the election of a shard keep warm, if its group has a pool.
@@ -456,6 +464,7 @@ impl ElectionBuilder {
             options,
             priority: self.options.priority,
             pacer: self.group.as_ref().map(|group| group.pacer.clone()),
+            further_successors: self.group.as_ref().map(|group| group.further_successors.clone()),
             settings,
             factory,
             standings: standings_tx,

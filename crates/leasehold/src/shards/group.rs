@@ -48,7 +48,7 @@ use leasehold_core::{
     AttemptId, Candidacy, LeaseName, LeaseRecord, NameSet, Predecessor, Scope, StoreError, StoreErrorKind,
     Verb, campaign::Defeat,
 };
-use moving::{Leaving, UnfitLead};
+use moving::Leaving;
 use ractor::{Actor, ActorCell, ActorProcessingErr, ActorRef, SupervisionEvent};
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -167,7 +167,6 @@ pub(super) struct Group {
     /// The share to announce. Dropping it leaves the roster, and ends the actor.
     share_tx: Option<watch::Sender<Share>>,
     leaving: Option<Leaving>,
-    unfit_lead: Option<UnfitLead>,
     invitations: Invitations,
     /// Notified so that the settings of new members are read.
     members_changed: Arc<Notify>,
@@ -269,7 +268,6 @@ impl Actor for GroupActor {
             recheck_layout,
             share_tx: Some(share_tx),
             leaving: None,
-            unfit_lead: None,
             members_changed,
             group_hold,
             alarm: Alarm::with_callback(move || drop(me.cast(GroupMsg::Reconcile))),
@@ -306,6 +304,7 @@ impl Group {
         match msg {
             GroupMsg::Reconcile => return self.reconcile(now),
             GroupMsg::Invite(shard, member) => return self.invite(&member, &shard),
+            GroupMsg::InviteNext(shard, request) => return self.invite_next(&shard, request),
             GroupMsg::SendInvitations => {
                 return self.invitations.send(self.settings.node.context(), &self.settings.names.members);
             }
@@ -519,6 +518,8 @@ impl Group {
         if self.view.is_further_successor(name) && progress.error().is_some() {
             // The shard has failed on its standby too, so it is no evidence against this replica.
             failure = std::mem::replace(&mut progress, WarmUpProgress::Cancelled).error().cloned();
+            // The holder goes on to the next member. The invitation would override a later pause of the shard.
+            self.invitations.remove(name);
         }
         let failure = self.member_health.on_warm_up(name, progress, now).or(failure);
         if let Some(error) = failure.as_deref() {
@@ -593,7 +594,6 @@ impl Group {
             self.pass_on_unready_guard(now);
         }
         self.follow_shards(now);
-        self.invite_further_successors(now);
         let is_balanced = self.balance(now);
         if !is_balanced || vacant > 0 {
             self.reconcile_at(now + TICK.max(self.debounce()));

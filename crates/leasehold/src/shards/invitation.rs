@@ -64,7 +64,7 @@ impl Invitations {
         self.received.extend(shards.into_iter().map(|shard| (shard, now + self.valid_for)));
     }
 
-    /// Forgets the invitation for a shard that this replica now leads.
+    /// Forgets an invitation that has served its purpose.
     pub(super) fn remove(&mut self, shard: &LeaseName) {
         self.received.remove(shard);
     }

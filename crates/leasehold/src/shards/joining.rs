@@ -23,7 +23,7 @@ use super::{
 };
 use crate::{
     election::{ElectionBuilder, Pacer, WarmUp, WarmUpObserver, WarmUpPool},
-    health::{Health, JOIN_GRACE_PERIOD},
+    health::{FurtherSuccessors, Health, JOIN_GRACE_PERIOD},
     lease_options::LeaseOptions,
     node::Node,
     presence::Share,
@@ -140,6 +140,7 @@ impl ElectionFactory {
     /// `group_hold` is this replica's shared term of that lease, and the shard's terms depend on it.
     fn start(&self, lease: &LeaseName, group: ActorCell, group_hold: Option<Term>) -> StartingElection {
         let warm_up = self.observed_warm_up(lease, &group);
+        let successors = self.further_successors(lease, &group);
         let election = self
             .node
             .election(lease)
@@ -147,8 +148,15 @@ impl ElectionFactory {
             .depending_on(group_hold)
             .with_warm_up_pool(self.warm_up_pool.clone())
             .before_work(self.before_work.clone())
-            .in_shard_group(group, self.pacer.clone(), self.options.clone(), warm_up);
+            .in_shard_group(group, self.pacer.clone(), successors, self.options.clone(), warm_up);
         (self.lead)(self.names.key(lease), election, self.setup.clone())
+    }
+
+    fn further_successors(&self, lease: &LeaseName, group: &ActorCell) -> FurtherSuccessors {
+        let group = group.clone();
+        let lease = lease.clone();
+        let invite = move |request| drop(group.send_message(GroupMsg::InviteNext(lease.clone(), request)));
+        FurtherSuccessors { invite: Callback::new(invite), keeps_warm: self.warm_up_pool.is_some() }
     }
 
     /// Creates the user's warm-up for a shard, if there is one, and makes it report its progress to `group`.

@@ -4,6 +4,7 @@ use super::{loads::PublishedLoads, suspects::Suspects};
 use crate::{
     election::{Position, WarmUpProgress},
     handoff::{Ending, HandOffError},
+    health::NextSuccessor,
     stop_plan::StopPlan,
     stopped::Stopped,
     term::Term,
@@ -33,6 +34,8 @@ pub(super) enum GroupMsg {
     PartitionsChanged(BTreeSet<LeaseName>),
     /// The election of this shard is about to propose a handoff to this member.
     Invite(LeaseName, ReplicaId),
+    /// This replica is unfit, and the candidates for this shard have not taken it.
+    InviteNext(LeaseName, NextSuccessor),
     /// Send the invitations that have been queued.
     SendInvitations,
     /// The election of this shard has reported an event.

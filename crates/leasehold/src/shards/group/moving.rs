@@ -12,6 +12,7 @@ use crate::{
     departure::{Departure, Hedging, Inviter, Successors},
     election::WarmUpObserver,
     handoff::{Ending, Kept},
+    health::NextSuccessor,
     log_or_count,
     shards::{
         local_shard::LocalShard,
@@ -28,20 +29,6 @@ use tokio::time::Instant;
 
 /// The log target. Users filter by it, so it does not follow the path of this module.
 const TARGET: &str = "leasehold::shards::group";
-
-/// How long an unfit holder must have given no shard away before it doubles the members that it invites. That
-/// exceeds the longest pause between two handoffs of its health check.
-const INVITATION_ROUND: Duration = Duration::from_secs(12);
-
-/// A time in which this replica is unfit and keeps its shards, although other members take shards.
-#[derive(Clone, Copy)]
-pub(super) struct UnfitLead {
-    since: Instant,
-    /// How many shards it leads.
-    shards: usize,
-    /// When the invitations are next sent or renewed.
-    invite_at: Instant,
-}
 
 /// The state of a replica that is leaving its group.
 pub(super) struct Leaving {
@@ -155,32 +142,15 @@ impl Group {
         self.invitations.add(member, shard);
     }
 
-    /// Invites ever more members to the shards that this replica keeps although it is unfit.
-    ///
-    /// Its health check hands a shard to any candidate, but only the standby campaigns by itself. If that cannot
-    /// warm up, and has too few shards to blame itself, no other member would ever be asked.
-    pub(super) fn invite_further_successors(&mut self, now: Instant) {
-        let previous = self.unfit_lead.take();
-        if self.settings.health.is_fit() || self.view.taker().is_some() {
-            return;
+    /// Invites a further member to a shard that this replica keeps although it is unfit. One that drains or
+    /// leaves invites none, because its moves ask the members in turn already.
+    pub(super) fn invite_next(&mut self, shard: &LeaseName, request: NextSuccessor) {
+        let is_staying = self.leaving.is_none() && self.settings.weight > 0;
+        let member = if is_staying { self.view.further_successor(shard, &request.asked) } else { None };
+        if let Some(member) = &member {
+            self.invite(member, shard);
         }
-        let shards = self.local_shards.values().filter(|shard| shard.leads()).count();
-        if shards == 0 {
-            return;
-        }
-        let new_lead = UnfitLead { since: now, shards, invite_at: now + INVITATION_ROUND };
-        let mut lead = previous.filter(|lead| lead.shards == shards).unwrap_or(new_lead);
-        if now >= lead.invite_at {
-            lead.invite_at = now + self.invitations.valid_for / 2;
-            let rounds = (now - lead.since).div_duration_f64(INVITATION_ROUND) as u32;
-            for (name, _) in self.destinations() {
-                for member in self.view.further_successors(&name, 2_usize.saturating_pow(rounds)) {
-                    self.invite(&member, &name);
-                }
-            }
-        }
-        self.unfit_lead = Some(lead);
-        self.reconcile_at(lead.invite_at);
+        request.reply.send(member);
     }
 
     /// Tells the election of each moving shard which of its possible successors no longer take shards.

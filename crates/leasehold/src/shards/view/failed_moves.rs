@@ -84,13 +84,17 @@ impl View {
         self.successors(name).into_iter().cycle().nth(shard.failed_moves as usize)
     }
 
-    /// Returns the first `count` members that an unfit holder invites to this shard. It invites none to a
+    /// Returns the best member that an unfit holder has not `asked` to take this shard. There is none for a
     /// suspect, because an invitation would override the pause that may follow.
-    pub(in crate::shards) fn further_successors(&self, name: &LeaseName, count: usize) -> Vec<ReplicaId> {
-        if self.shards.get(name).is_none_or(|shard| shard.is_suspect) {
-            return Vec::new();
+    pub(in crate::shards) fn further_successor(
+        &self,
+        name: &LeaseName,
+        asked: &[ReplicaId],
+    ) -> Option<ReplicaId> {
+        if self.shards.get(name)?.is_suspect {
+            return None;
         }
-        self.successors(name).into_iter().take(count).collect()
+        self.successors(name).into_iter().find(|member| *member != self.me && !asked.contains(member))
     }
 
     /// Returns whether only the invitation of an unfit holder can have made this replica a candidate.

@@ -16,5 +16,6 @@ mod saturation;
 mod standbys;
 mod stops;
 mod suspects;
+mod unfit_holders;
 mod unserved;
 mod warm_ups;

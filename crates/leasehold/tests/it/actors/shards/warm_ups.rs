@@ -2,12 +2,8 @@
 
 use super::fleet::{Fleet, SETTLED};
 use crate::actors::stage::SECOND;
-use leasehold::{
-    BoxError, LeaseName,
-    extension::{Health, Unfit},
-    store::Roster,
-};
-use tokio::{sync::watch, time::sleep};
+use leasehold::{BoxError, LeaseName, store::Roster};
+use tokio::time::sleep;
 
 /// Returns how many shards a new member gets of its eight, if so many of them fail at once, and whether it is in quarantine.
 async fn join_beside_bad_shards(count: usize) -> (usize, bool) {
@@ -93,51 +89,4 @@ async fn a_member_with_the_weight_0_drains_beside_one_that_cannot_warm_up() {
     fleet.replicas["r0"].shards.set_weight(0);
     sleep(2 * SETTLED).await;
     assert_eq!(fleet.loads(), [0, 0, 12]);
-}
-
-/// One shard is too few for a quarantine, so the members that cannot warm up stay in the plan. Each of the three
-/// is the sound one in turn, so in two of the runs, the standby is not.
-#[tokio::test(start_paused = true)]
-async fn an_unfit_holder_finds_the_only_member_that_can_warm_up() {
-    for (keeps_warm, sound) in [false, true].into_iter().flat_map(|warm| ["a", "b", "c"].map(|id| (warm, id)))
-    {
-        let (unfit_tx, unfit_rx) = watch::channel(None);
-        let health = Health::new(unfit_rx, |_| Box::pin(async { Ok(()) }));
-        let mut fleet = Fleet::new(1);
-        fleet.join_with("holder", |group| group.keep_warm(keeps_warm).health(health)).await;
-        fleet.until_led().await;
-        for id in ["a", "b", "c"] {
-            let warm_up = move |shard| async move {
-                if id == sound { Ok::<u32, BoxError>(shard) } else { Err("no route".into()) }
-            };
-            fleet.join_with(id, |group| group.keep_warm(keeps_warm).warm_up(warm_up)).await;
-        }
-        sleep(SETTLED).await;
-        assert_eq!(fleet.replicas["holder"].shards.leading(), [0]);
-        unfit_tx.send_replace(Some(Unfit { why: "expired".into(), is_certain: true }));
-        sleep(40 * SECOND).await;
-        assert_eq!(fleet.replicas[sound].shards.leading(), [0], "I19: {sound}, keep_warm: {keeps_warm}");
-    }
-}
-
-#[tokio::test(start_paused = true)]
-async fn shards_of_an_unfit_holder_that_warm_up_nowhere_put_no_member_in_quarantine() {
-    let (unfit_tx, unfit_rx) = watch::channel(None);
-    let health = Health::new(unfit_rx, |_| Box::pin(async { Ok(()) }));
-    let warm_up = |shard| async move {
-        if shard < 4 { Err("no such tenant".into()) } else { Ok::<u32, BoxError>(shard) }
-    };
-    let mut fleet = Fleet::new(20);
-    fleet.join_with("holder", |group| group.health(health)).await;
-    fleet.until_led().await;
-    for member in 0..4 {
-        fleet.join_with(&format!("m{member:02}"), |group| group.warm_up(warm_up)).await;
-    }
-    sleep(2 * SETTLED).await;
-    unfit_tx.send_replace(Some(Unfit { why: "expired".into(), is_certain: true }));
-    sleep(2 * SETTLED).await;
-    assert_eq!(fleet.replicas["holder"].shards.leading(), [0, 1, 2, 3]);
-    let members = fleet.stage.memory.candidates(&LeaseName::new("g/members").unwrap()).await.unwrap();
-    let in_quarantine = members.iter().filter(|member| member.priority < 0);
-    assert_eq!(in_quarantine.map(|member| member.replica.as_str()).collect::<Vec<_>>(), ["holder"]);
 }
