@@ -156,7 +156,11 @@ impl ElectionFactory {
         let group = group.clone();
         let lease = lease.clone();
         let invite = move |request| drop(group.send_message(GroupMsg::InviteNext(lease.clone(), request)));
-        FurtherSuccessors { invite: Callback::new(invite), keeps_warm: self.warm_up_pool.is_some() }
+        FurtherSuccessors {
+            invite: Callback::new(invite),
+            delivery_time: self.node.store_handle().capabilities().wake_up,
+            keeps_warm: self.warm_up_pool.is_some(),
+        }
     }
 
     /// Creates the user's warm-up for a shard, if there is one, and makes it report its progress to `group`.

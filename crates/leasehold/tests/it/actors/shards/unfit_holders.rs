@@ -1,17 +1,24 @@
 //! An unfit holder finds a member that can warm up, and its search harms none.
 
 use super::fleet::{Fleet, SETTLED};
-use crate::actors::stage::{MS, SECOND};
+use crate::actors::{
+    metered::Metered,
+    stage::{MS, SECOND},
+};
 use leasehold::{
     BoxError, LeaseName,
     extension::{Health, Unfit},
     shards::ShardsBuilder,
     store::Roster,
 };
-use std::{future::pending, sync::Arc, time::Duration};
+use std::{
+    future::pending,
+    sync::{Arc, OnceLock},
+    time::Duration,
+};
 use tokio::{
     sync::{Mutex, watch},
-    time::{Instant, sleep},
+    time::{Instant, sleep, sleep_until},
 };
 
 type Switch = watch::Sender<Option<Unfit>>;
@@ -173,6 +180,61 @@ async fn an_unfit_holder_finds_the_only_member_that_can_warm_up() {
             let case = format!("{sound}, keep_warm: {keeps_warm}, the others hang: {others_hang}");
             assert_eq!(fleet.replicas[sound].shards.leading(), [0], "I19: {case}");
         }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_unfit_holder_finds_the_only_sound_member_on_a_store_that_polls() {
+    let mut times = Vec::new();
+    for poll in [2 * SECOND, 5 * SECOND] {
+        for sound in 0..4 {
+            let (mut fleet, switch) = (Fleet::new(1), Switch::new(None));
+            let health = Health::new(switch.subscribe(), |_| Box::pin(async { Ok(()) }));
+            let store = Metered::new(&fleet.stage).ticking(poll).store();
+            fleet.join_on(store, "holder", |group| group.health(health)).await;
+            fleet.until_led().await;
+            sleep(SETTLED).await;
+            for member in 0..4 {
+                // The members poll at different times.
+                sleep(730 * MS).await;
+                let warm_up = move |shard| async move {
+                    if member == sound { Ok::<u32, BoxError>(shard) } else { Err("no route".into()) }
+                };
+                let store = Metered::new(&fleet.stage).ticking(poll).store();
+                fleet.join_on(store, &format!("m{member}"), |group| group.warm_up(warm_up)).await;
+            }
+            sleep(SETTLED).await;
+            make_unfit(&switch).await;
+            times.push(until_handed_over(&fleet).await);
+        }
+    }
+    assert!(times.iter().all(|took| took.is_some_and(|took| took <= 70 * SECOND)), "I19: {times:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_standby_that_recovers_does_not_wait_until_all_members_have_been_asked() {
+    for (members, others_hang) in [(8, true), (40, false)] {
+        let (mut fleet, switch) = with_holder(1, |group| group).await;
+        let (standby, up_at) = (Arc::new(OnceLock::new()), Instant::now() + 25 * SECOND);
+        for member in 0..members {
+            let standby = standby.clone();
+            let warm_up = move |shard| {
+                // The standby is asked first.
+                let is_standby = *standby.get_or_init(|| member) == member;
+                async move {
+                    if others_hang && !is_standby {
+                        pending::<()>().await;
+                    }
+                    let works = is_standby && Instant::now() >= up_at;
+                    if works { Ok::<u32, BoxError>(shard) } else { Err("no route".into()) }
+                }
+            };
+            fleet.join_with(&format!("m{member}"), |group| group.warm_up(warm_up)).await;
+        }
+        make_unfit(&switch).await;
+        sleep_until(up_at).await;
+        let took = until_handed_over(&fleet).await;
+        assert!(took.is_some_and(|took| took <= 70 * SECOND), "I19: {took:?} with {members} members");
     }
 }
 
