@@ -55,7 +55,8 @@ impl FurtherSuccessors {
         hand_off: &impl Fn(Box<Ask>, Requester),
     ) {
         let mut asked = first.asked.clone();
-        let standby = first.asked.first().cloned();
+        // With `keep_warm`, a standby that fails slowly would end each round before the last members are asked.
+        let standby = first.asked.first().filter(|_| !self.keeps_warm).cloned();
         let mut standby_due_at = Instant::now() + STANDBY_INTERVAL;
         let mut last = first;
         // A warm-up that continues may only be slow, and the next search takes it up again.

@@ -239,6 +239,32 @@ async fn a_standby_that_recovers_does_not_wait_until_all_members_have_been_asked
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_standby_that_fails_slowly_does_not_hide_the_last_member() {
+    let (mut fleet, switch) = with_holder(1, |group| group.keep_warm(true)).await;
+    let tried = Arc::new(std::sync::Mutex::new(Vec::new()));
+    for member in 0..24 {
+        let (tried, unfit_rx) = (tried.clone(), switch.subscribe());
+        let warm_up = move |shard| {
+            let mut tried = tried.lock().unwrap();
+            if unfit_rx.borrow().is_some() && !tried.contains(&member) {
+                tried.push(member);
+            }
+            let rank = tried.iter().position(|other| *other == member);
+            async move {
+                if rank == Some(0) {
+                    sleep(30 * SECOND).await;
+                }
+                if rank == Some(23) { Ok::<u32, BoxError>(shard) } else { Err("no route".into()) }
+            }
+        };
+        fleet.join_with(&format!("m{member}"), |group| group.keep_warm(true).warm_up(warm_up)).await;
+    }
+    sleep(SETTLED).await;
+    make_unfit(&switch).await;
+    assert!(until_handed_over(&fleet).await.is_some(), "only {:?} were asked", tried.lock().unwrap());
+}
+
+#[tokio::test(start_paused = true)]
 async fn shards_that_warm_up_nowhere_put_no_member_in_quarantine() {
     let warm_up = |shard| async move {
         if shard < 4 { Err("no such tenant".into()) } else { Ok::<u32, BoxError>(shard) }
