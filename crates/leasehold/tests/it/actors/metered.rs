@@ -33,8 +33,9 @@ pub(super) struct Metered {
     /// What each listed entry adds to the cost of a request.
     entry_cost: Duration,
     has_digests: bool,
-    /// Set if its subscriptions get no events.
+    /// Set if its subscriptions get no events, or get them only at each `tick`.
     polling: Option<Capabilities>,
+    tick: Option<Duration>,
 }
 
 /// The number of entries, by verb and collection, such as `get lease`; and of the topics under `subscribe`.
@@ -72,6 +73,7 @@ impl Metered {
             entry_cost: Duration::ZERO,
             has_digests: true,
             polling: None,
+            tick: None,
         }
     }
 
@@ -114,6 +116,13 @@ impl Metered {
         let mut capabilities = self.driver.capabilities().clone();
         capabilities.wake_up = 1_000 * MS;
         Self { polling: Some(capabilities), ..self }
+    }
+
+    /// Reports changes only once in each `period`, as a bucket does.
+    pub(super) fn ticking(self, period: Duration) -> Self {
+        let mut capabilities = self.driver.capabilities().clone();
+        capabilities.wake_up = period;
+        Self { polling: Some(capabilities), tick: Some(period), ..self }
     }
 
     fn hides(&self, group: &str) -> bool {
@@ -202,8 +211,10 @@ impl Driver for Metered {
     }
 
     async fn subscribe(&self) -> Result<MeteredSubscription, DriverError> {
-        let events = if self.polling.is_some() { None } else { Some(self.driver.subscribe().await?) };
-        Ok(MeteredSubscription { events, counts: self.counts.clone(), is_checked: false })
+        let has_events = self.polling.is_none() || self.tick.is_some();
+        let events = if has_events { Some(self.driver.subscribe().await?) } else { None };
+        let ticks = self.tick.map(|period| Ticks { period, last: Instant::now(), held: None });
+        Ok(MeteredSubscription { events, ticks, counts: self.counts.clone(), is_checked: false })
     }
 
     async fn diagnose(&self) -> Result<Vec<Finding>, DriverError> {
@@ -211,8 +222,31 @@ impl Driver for Metered {
     }
 }
 
+/// Holds events back until the next tick.
+struct Ticks {
+    period: Duration,
+    last: Instant,
+    /// Kept here, because the wait may be cancelled.
+    held: Option<Event>,
+}
+
+impl Ticks {
+    async fn next(&mut self, events: &mut MemorySubscription) -> Result<Event, DriverError> {
+        if self.held.is_none() {
+            self.held = Some(events.next().await?);
+            // The events that have queued up before a tick all arrive with it.
+            while self.last + 20 * MS < Instant::now() {
+                self.last += self.period;
+            }
+        }
+        sleep_until(self.last).await;
+        Ok(self.held.take().unwrap())
+    }
+}
+
 pub(super) struct MeteredSubscription {
     events: Option<MemorySubscription>,
+    ticks: Option<Ticks>,
     counts: Counter,
     is_checked: bool,
 }
@@ -226,7 +260,10 @@ impl Subscription for MeteredSubscription {
 
     async fn next(&mut self) -> Result<Event, DriverError> {
         let event = match &mut self.events {
-            Some(events) => events.next().await?,
+            Some(events) => match &mut self.ticks {
+                Some(ticks) => ticks.next(events).await?,
+                None => events.next().await?,
+            },
             None if std::mem::take(&mut self.is_checked) => Event::Missed,
             None => std::future::pending().await,
         };
