@@ -24,6 +24,7 @@ macro_rules! recipe_text {
     };
 }
 
+mod batcher_outage;
 mod claims;
 mod device;
 mod interrupted;
@@ -36,4 +37,5 @@ mod redis_writes;
 mod retirement;
 mod seeds;
 mod testing;
+mod webhooks;
 mod worker_on_sqlite;
