@@ -3,6 +3,11 @@
 //! Leases are hashed onto 32 channels, and messages onto another 32. A listener also receives some
 //! notifications that it does not need, but never has to listen to a thousand channels. Each channel has an
 //! advisory lock, which shows whether anyone listens: see [`statements`](crate::statements).
+//!
+//! A change is published only if a process of leasehold listens, because PostgreSQL serializes the commits of
+//! transactions that notify. So another program's `LISTEN` does not see all changes. Renewals are never
+//! published. A release or a message waits for up to 200 ms until its notification is sent, because its
+//! process may end next.
 
 use crate::config::Schema;
 use leasehold_core::{

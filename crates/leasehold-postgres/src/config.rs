@@ -25,6 +25,66 @@ const KEEPALIVE_PROBES: u32 = 3;
 const DEFAULT_PORT: u16 = 5432;
 
 /// The settings of a store, read from its [address](crate#addresses).
+///
+/// # Parameters of leasehold
+/// * `schema` names the store's schema, `leasehold` by default. It has up to 48 lower-case letters, digits
+///   and underscores.
+/// * `migrate=true` creates or upgrades the schema when the store is opened.
+/// * `connections` is the most connections for requests, from 1 to 64, and 4 by default. They are opened when
+///   they are needed. Notifications use one more; with 1, a waiting process polls once a second instead.
+/// * `response_timeout` is the timeout for a response, from 1 ms to 60 s. By default it follows the ttl.
+/// * `session_poll`, or `witness_poll`, is how often a waiting process checks whether a holder with
+///   `crash_witness` is still connected. It is 10 ms by default, and can be 1 ms to 60 s.
+/// * `allow_read_only=true` accepts a read-only session of the primary if no host gives one that can write.
+///   The CLI's commands that only read set this themselves.
+/// * `password_file` and `password_env` name a file or a variable with the password.
+///
+/// # Parameters of other clients
+/// * `host`, `hostaddr`, `port`, `user`, `password`, `passfile`, `dbname`, `service`, `options`,
+///   `application_name`, `target_session_attrs`, `channel_binding`, `load_balance_hosts`, `keepalives`,
+///   `sslsni` and `sslnegotiation` work as in other clients. For a Unix socket, the host is its directory.
+/// * `connect_timeout` limits the lookup of one host, and the login at one of its addresses. It takes
+///   seconds, or a duration such as `500ms`. By default it follows the ttl.
+/// * `options[NAME]=VALUE` adds `-c NAME=VALUE` to `options`, as in sqlx.
+/// * `keepalives_idle`, `keepalives_interval` and `keepalives_retries` are ignored. The store always probes a
+///   connection after 10 s of silence.
+///
+/// An unknown parameter is refused. So is a setting that asks for a check which leasehold cannot make:
+/// `PGREQUIREAUTH`, `PGREQUIREPEER`, `PGSSLCRL`, `PGSSLCRLDIR`, `PGSSLCERTMODE`, `PGGSSENCMODE=require` and
+/// `PGSSLMINPROTOCOLVERSION=TLSv1.3`.
+///
+/// # TLS
+/// `sslmode` has the same meaning as in libpq. `prefer`, the default, and `require` do not verify the server.
+/// `verify-ca` verifies the issuer of its certificate, and `verify-full` also its host name.
+///
+/// `sslrootcert` is a PEM file of authorities. It defaults to `~/.postgresql/root.crt` if that exists, and
+/// otherwise to the system's authorities. With this parameter, `require` means `verify-ca`, while `prefer`
+/// ignores it with a warning. The system's authorities sign for anybody, so `sslrootcert=system` implies
+/// `verify-full`, and refuses a weaker mode.
+///
+/// `sslcert` and `sslkey` are PEM files with a client certificate and its unencrypted key. They default to
+/// `~/.postgresql/postgresql.crt` and `~/.postgresql/postgresql.key`.
+///
+/// `allow` means `prefer`, and Node's `no-verify` means `require`. Prisma's `sslaccept=strict` means
+/// `verify-full`. So does `ssl=true` without an `sslmode`, as in JDBC and Node, although libpq reads it as
+/// `require`.
+///
+/// # Where a setting comes from
+/// As in `psql`, each setting comes from the first of these that has it:
+///
+/// * A parameter of the URL. So `?host=` and `?port=` replace the host and the port after the `@`.
+/// * The rest of the URL.
+/// * The service that `service=` or `PGSERVICE` names. It is looked up in `PGSERVICEFILE` or
+///   `~/.pg_service.conf`, and then in `$PGSYSCONFDIR/pg_service.conf`.
+/// * The variables `PGHOST`, `PGHOSTADDR`, `PGPORT`, `PGUSER`, `PGPASSWORD`, `PGDATABASE`, `PGAPPNAME`,
+///   `PGOPTIONS`, `PGSSLMODE`, `PGREQUIRESSL`, `PGSSLROOTCERT`, `PGSSLCERT`, `PGSSLKEY`, `PGCHANNELBINDING`,
+///   `PGTARGETSESSIONATTRS`, `PGLOADBALANCEHOSTS`, `PGCONNECT_TIMEOUT`, `PGPASSFILE`, `PGSSLSNI` and
+///   `PGSSLNEGOTIATION`.
+/// * The defaults. The host is `/var/run/postgresql` if that exists, and otherwise `localhost`, on port 5432.
+///   The user is the account of the process, and the database has the user's name.
+///
+/// Without a password, `passfile` or `~/.pgpass` is read for each connection, unless other users have access
+/// to it. With several hosts, the password of the first listed one is used for all.
 #[derive(Clone)]
 pub struct Config {
     /// Hosts, user, database, and the other settings of the client. Contains the password if the address

@@ -20,6 +20,18 @@
 //!
 //! A request on the shared connection continues after its caller has stopped waiting, so that a silent
 //! connection is detected even if every caller gives up early.
+//!
+//! # Requests while nothing changes
+//! A process that neither holds nor watches anything sends nothing. Otherwise:
+//!
+//! * A holder renews three times in a ttl, with many leases in one request.
+//! * A process that watches leases or receives messages publishes one message to itself each second, to check
+//!   its subscription.
+//! * A holder with `crash_witness` checks each primary once a second, and in a Cluster also the map of slots.
+//! * A process that watches such a holder checks it every `session_poll`. If the holder has crashed and
+//!   nobody takes the lease, it checks once a second until the ttl is over, in case the holder comes back.
+//! * With Sentinel, each renewal and each check of a connection adds one query to each sentinel. While too
+//!   few sentinels respond, each write adds `ROLE` and `WAIT`, which concurrent writes share.
 
 mod batch;
 mod cluster;

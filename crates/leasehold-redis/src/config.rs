@@ -11,6 +11,28 @@ use leasehold_core::{
 use std::{fmt, sync::Arc, time::Duration};
 
 /// The settings of a store, read from its [address](crate#addresses).
+///
+/// # Parameters
+/// * `prefix` begins every key and channel. It has 1 to 100 bytes and no braces, and defaults to
+///   `leasehold:`.
+/// * `wait` is the number of replicas that must [confirm a new lease](crate#failover), and `wait_timeout` is
+///   how long they may take, 100 ms by default.
+/// * `sentinel_user` and `sentinel_password` log in to the sentinels. `sentinel_password_file` and
+///   `sentinel_password_env` name a file or a variable with that password.
+/// * `session_poll`, or `witness_poll`, is how often a waiting process checks whether a holder with
+///   `crash_witness` is still connected. It is 10 ms by default, and can be 1 ms to 60 s.
+/// * `password_file`, `password_env`, `ca`, `cert`, `key`, `skip_verify`, `timeout` and `response_timeout`
+///   work as on other stores. A client certificate must have X.509 version 3.
+///
+/// # URLs of other clients
+/// * `valkey` in a scheme means `redis`, and `unix://` means `redis+unix://`.
+/// * `username` and `password` may be parameters. Without a password in the URL, `REDISCLI_AUTH` or
+///   `VALKEYCLI_AUTH` is used. If nothing else gives a password, a single word before the `@` is taken for
+///   one, as in `redis-cli`.
+/// * `ssl=true`, `ssl_ca_certs`, `ssl_certfile`, `ssl_keyfile` and `ssl_cert_reqs` work as in redis-py.
+///   `ssl_cert_reqs=none` accepts a self-signed certificate. The parameter `db` overrides the database in the
+///   path.
+/// * `protocol=resp2` and `protocol=resp3` are accepted, but the store always speaks RESP2.
 #[derive(Clone)]
 pub struct Config {
     pub(crate) target: Target,

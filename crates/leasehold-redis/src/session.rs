@@ -15,6 +15,10 @@
 //! * A paused process keeps its connection, so its lease lasts for the ttl.
 //! * If a host vanishes, its lease lasts until the ttl ends or the server detects the dead connection. Lower
 //!   `tcp-keepalive` (300 s by default) to detect it sooner.
+//!
+//! While the server does not see the session, it refuses the holder's renewals and new acquires. If the
+//! process cannot subscribe again in time, it loses the lease at its deadline. In a Cluster, this affects
+//! only the leases of the primary that does not see the session.
 
 use crate::{
     client::Client,

@@ -6,6 +6,33 @@
 //! A lease in a store is usually the better choice. However, a session lock needs no ttl and no table, and
 //! another process can acquire it within milliseconds of a crash. See
 //! [`docs/choosing.md`](https://docs.rs/crate/leasehold/latest/source/docs/choosing.md).
+//!
+//! # Pools
+//! A session lock of this module has its own connection, outside of any pool. Do not call `pg_advisory_lock`
+//! on a pooled connection instead. If the borrower returns the connection without unlocking, after an error
+//! or a dropped future, the lock stays on the idle session. Nobody else can take it until the pool lends that
+//! session again, and then the next borrower is granted the lock too, even if the first still relies on it. A
+//! pooler in transaction mode can also send the lock and the unlock to different sessions.
+//!
+//! These pools pass a forgotten lock on to the next borrower, and free it only when they close the
+//! connection:
+//!
+//! * deadpool-postgres 0.14 with `Fast`, its default, or `Verified`; bb8-postgres 0.9; and sqlx 0.9.
+//! * PgBouncer 1.18 in transaction or statement mode.
+//!
+//! These do not pass it on:
+//!
+//! * deadpool-postgres with `Clean`, or with a `Custom` query that calls `pg_advisory_unlock_all()`. But it
+//!   frees the lock only when it lends the connection again, which may be never.
+//! * sqlx with a dropped `PgAdvisoryLockGuard`, or with `pg_advisory_unlock_all()` in `after_release`. It
+//!   frees the lock when the connection is returned.
+//! * PgBouncer in session mode, with the default `server_reset_query`. It frees the lock when its client
+//!   leaves.
+//!
+//! To check a pool, take a lock on its only connection, return the connection, and read `pg_locks` from
+//! another one. If you must take session locks on your own pool, free them in a hook when the connection is
+//! returned, or detach the connection and close it. For work that fits into one transaction, use
+//! `leasehold_postgres_locks::exclusive`, whose lock ends with the transaction.
 
 mod holder;
 

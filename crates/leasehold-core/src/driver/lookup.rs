@@ -6,6 +6,9 @@
 //!
 //! The last good answer for each name is kept, and stands in while the resolver is slow or fails. A resolver
 //! that answers in time always decides, so a name that moves in a failover is followed at once.
+//!
+//! The resolver has 500 ms before the last answer stands in. An answer that the name does not exist erases
+//! the last one, because that address may soon belong to another server.
 
 use crate::{BootClock, Clock, Moment, sync::lock};
 use std::{

@@ -6,6 +6,11 @@
 //! ├─ observations  since when each document is unchanged; it expires after a whole ttl without a change
 //! └─ subscription  records each change as an observation, and passes on only those with a new value
 //! ```
+//!
+//! A process that tries only once goes by the lease's age on the server's clock. If the last renewal is less
+//! than a ttl old, it is refused at once. If it is older, the process watches the lease for at most one ttl,
+//! and gets it unless it is renewed. If it is older than the ttl and the allowed clock skew together, the
+//! process gets the lease at once.
 
 mod observations;
 mod subscription;

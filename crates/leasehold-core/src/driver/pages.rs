@@ -1,4 +1,15 @@
 //! Listings that take several requests, so that no single answer grows with the store.
+//!
+//! A page has about 1,000 names. Each request has the store's timeout, and the listing as a whole has none.
+//! To list all leases with their candidates, the stores need these requests:
+//!
+//! * SQLite, PostgreSQL and Kubernetes read the pages, and all candidates once. etcd also asks for the
+//!   remaining time of each held lease.
+//! * Redis reads all names, and then 250 leases or lists of candidates in a request. In a Cluster, it
+//!   pipelines one request for each.
+//! * ZooKeeper reads all names, then 32 leases in a request, and the candidates of each lease that has any.
+//! * Consul reads all names, then up to 2,000 leases in a request, and all candidates once.
+//! * S3 reads all names, and then each object, 64 at once, because its listings have no contents.
 
 use super::{DriverError, Entry, Key};
 use futures_util::{

@@ -1,5 +1,10 @@
 //! Estimates a server's clock from the times in its answers. New fencing tokens are derived from this
 //! estimate.
+//!
+//! After a store has lost data, the next token is higher than the lost ones if the server's clock shows at
+//! least 5 ms and one round trip more than when the last lost lease was granted. Consul, Kubernetes and S3
+//! report whole seconds, so they need 2 s more. If a lease's tokens were ahead of the clock, that lead must
+//! pass too. They get ahead if the clock is set back, or if a resource reports a higher token.
 
 use crate::{BootClock, Clock, Moment, SystemWallClock, WallClock};
 use std::{

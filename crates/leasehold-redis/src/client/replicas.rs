@@ -3,6 +3,16 @@
 //!
 //! If the server accepts no further connection, the requests take turns on those that are open. If the pool has
 //! none, a short wait uses the shared connection.
+//!
+//! The wait is short if `wait_timeout` would not hold up a renewal: it must be within the time after which a
+//! renewal tries another connection, normally an eighth of the shortest ttl, and within half of the response
+//! timeout. So the default of 100 ms needs a ttl of at least 0.8 s.
+//!
+//! If too few replicas confirm a new lease, the driver undoes it, and the acquire is refused. Only the
+//! fencing token is used up: the handoff state, the record of the previous term and the rest of a successor's
+//! reservation are kept for the next candidate. If another change came in between, such as a forced release,
+//! that change stands. If the lease cannot be undone, for example because the connection broke, the outcome
+//! is unknown. Watchers are notified of a new lease only once it counts, but a direct read shows it earlier.
 
 use super::{Client, Connection, RetryHistory};
 use crate::{config::Wait, error::is_connection_lost, script::Request};

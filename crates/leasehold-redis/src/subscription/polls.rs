@@ -7,6 +7,10 @@
 //! The first process to notice the end of a session publishes it to the others, so the watchers can share the
 //! work. Each polls at random times, and less often as their number grows. Their combined rate stays at about
 //! [`MAX_FULL_RATE_POLLERS`] times that of a single watcher.
+//!
+//! With the default `session_poll`, up to 400 watchers together send about 400 requests a second. Beyond
+//! that, each polls at least every 1.5 s. While one primary of a Cluster is down, the leases on the others
+//! are checked once a second.
 
 use crate::client::Client;
 use futures_util::future::join_all;

@@ -6,6 +6,10 @@
 //!
 //! `WAIT` is sent on the connection of the write, so it covers that write, and needs no further connection.
 //! It holds up the later requests there, but their answers would need the same confirmation.
+//!
+//! Replicas confirm only the writes of one connection. So if a repeated request finds that its first try was
+//! carried out, only the sentinels can confirm it. Otherwise its outcome is unknown, and the next attempt
+//! writes again.
 
 use crate::{
     client::{Client, Connection, connection::Confirmation},
