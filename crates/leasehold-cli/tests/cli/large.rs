@@ -78,7 +78,7 @@ async fn on_sqlite() {
 #[ignore = "needs Redis"]
 async fn on_redis() {
     let server = Redis::new().start().await.unwrap();
-    let page = include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/semantics/redis.md"));
+    let page = include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/stores/redis.md"));
     let rights = page.lines().find(|line| line.starts_with("ACL SETUSER")).unwrap();
     server.cli(&rights.split(' ').collect::<Vec<_>>());
     Site::at(format!("redis://lh:PASSWORD@{}?{PATIENT}", server.addr())).await.suite(MANY).await;

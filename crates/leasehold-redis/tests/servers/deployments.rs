@@ -10,7 +10,7 @@ use leasehold_testkit::{
 
 crate::common::on_each_version!(a_password_that_the_server_quotes_is_not_shown);
 
-/// As `docs/semantics/redis.md` gives it.
+/// As `docs/stores/redis.md` gives it.
 pub(crate) const ACL: &str = "resetkeys ~leasehold:* resetchannels &leasehold:* -@all +eval +evalsha +get +mget +exists +set +setrange \
                    +del +sadd +srem +sunion +sscan +scan +hget +hset +hdel +hgetall +hrandfield +pttl +pexpire +publish +subscribe +unsubscribe \
                    +psubscribe +punsubscribe +pubsub|numsub +time +ping +wait +select +client|setname";
@@ -127,7 +127,7 @@ async fn a_user_needs_no_more_than_the_documented_rights() {
 
 #[tokio::test]
 async fn the_rights_in_the_book_are_the_ones_that_are_tested() {
-    let page = include_str!("../../../../docs/semantics/redis.md");
+    let page = include_str!("../../../../docs/stores/redis.md");
     let words = |text: &str| text.split_whitespace().map(str::to_owned).collect::<Vec<_>>().join(" ");
     assert!(words(page).contains(&words(ACL)));
     assert!(words(page).contains(&format!("`{CLUSTER_ACL}`")));
