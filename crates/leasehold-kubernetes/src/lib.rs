@@ -11,8 +11,46 @@
 //!
 //! # Addresses
 //! `kubernetes:NAMESPACE?context=…&kubeconfig=…`.
-//! [`docs/semantics/kubernetes.md`](https://docs.rs/crate/leasehold-kubernetes/latest/source/docs/semantics/kubernetes.md)
+//! [`docs/stores/kubernetes.md`](https://docs.rs/crate/leasehold-kubernetes/latest/source/docs/stores/kubernetes.md)
 //! describes the parameters, the permissions that the store needs, and what it guarantees.
+//!
+//! The server and the credentials are never in the address. They come from the kubeconfig if there is one,
+//! even in a pod. A pod without one uses its service account, and `POD_NAMESPACE` or its own namespace.
+//!
+//! If neither the address nor the kubeconfig's context names a namespace, it is `default`. In a pod,
+//! `kubectl` would take the pod's namespace instead, so there such an address is refused, unless it has the
+//! parameter `kubeconfig` or `context`.
+//!
+//! With a kubeconfig, `proxy-url`, `HTTPS_PROXY` and `NO_PROXY` apply. SOCKS proxies are refused.
+//!
+//! # Beside client-go
+//! - A lease that client-go holds counts as held until no renewal was seen for `leaseDurationSeconds`. Its
+//!   age is taken from the server's `managedFields`, so an old `renewTime` alone does not free it.
+//! - leasehold sets `holderIdentity`, `acquireTime`, `renewTime` and `leaseTransitions` as client-go does. A
+//!   lease that is reserved for a successor has the successor's identity.
+//! - `leaseDurationSeconds` is the ttl plus one second, because client-go compares only whole seconds of
+//!   `renewTime`. That time must grow with each renewal, so it can run ahead if the servers' clocks differ.
+//! - Each term of client-go is assigned a fencing token, so the next holder gets a higher one. The writes of
+//!   client-go's leader carry no token, though.
+//! - `leasehold status NAME` shows a lease of client-go. `prune`, and `status` without names, include only
+//!   leases that leasehold has held.
+//!
+//! # Cost
+//! Acquiring a lease takes one read and one write. A renewal or a release takes one write, and asking for a
+//! held lease takes one read. Watching takes two requests a minute for each process, however many leases it
+//! watches.
+//!
+//! With a ttl of 10 s, a leader sends 20 requests a minute, of which 18 are writes. Each waiting replica
+//! sends about 30, of which 4 or 5 are writes.
+//!
+//! # Tests
+//! The store is tested on kube-apiserver 1.34 with TLS and RBAC, beside a kube-controller-manager that
+//! competes for the same lease. A cluster with several API servers is not tested. This command runs the
+//! conformance suite on your own cluster, each case in a namespace that it creates and removes:
+//!
+//! ```text
+//! LEASEHOLD_TEST_KUBECONFIG=FILE cargo test -p leasehold-kubernetes conformance
+//! ```
 
 // Private modules:
 //

@@ -11,8 +11,69 @@
 //! - [`SqliteDriver`] is the [driver](leasehold_core::driver) beneath the store. It keeps versioned entries,
 //!   on which `leasehold-core` implements leases.
 //!
-//! [`docs/semantics/sqlite.md`](https://docs.rs/crate/leasehold-sqlite/latest/source/docs/semantics/sqlite.md)
+//! [`docs/stores/sqlite.md`](https://docs.rs/crate/leasehold-sqlite/latest/source/docs/stores/sqlite.md)
 //! lists the store's guarantees and limits.
+//!
+//! # Durability
+//! The database uses a write-ahead log, and `BEGIN IMMEDIATE` transactions.
+//!
+//! - An acquire, a release, a forced release, and a fence check that sees a higher token each cost one
+//!   `fsync`, and survive a power loss. On macOS, where a plain `fsync` does not reach the disk,
+//!   `F_FULLFSYNC` is used.
+//! - Renewals, waiters, messages and the locks of `fence check` cost no `fsync`. They survive the end of any
+//!   process, but not a power loss, which ends all leases anyway.
+//! - A request for a lease that is held writes nothing, and takes no write lock.
+//!
+//! A request that fails before its commit has changed nothing. If the commit itself fails, the outcome is
+//! unknown, because its pages may already be in the log. A damaged row causes an error that names it. It is
+//! never overwritten, and the other leases still work.
+//!
+//! # Time and boots
+//! Expiry uses the clock that counts from the host's boot, and each entry stores the id of that boot. Under
+//! another id, leases, waiters and messages have expired, while fencing tokens and notes stay. The id comes
+//! from `/proc/sys/kernel/random/boot_id` on Linux, `kern.bootsessionuuid` on macOS, `kern.boot_id` on
+//! FreeBSD, and on Windows from the time at which the kernel wrote the registry key
+//! `HKLM\HARDWARE\DESCRIPTION`.
+//!
+//! - The shifted clock of a Linux time namespace is corrected, and containers with their own boot ids agree
+//!   on one. A sandbox with its own kernel must not share the file, because each side would take the other's
+//!   leases for those of an earlier boot.
+//! - On systems other than Linux and macOS, the clock may stop while the host is suspended. A lease then
+//!   lasts longer by that time.
+//! - A lease that would last longer than the longest ttl is reported as damaged.
+//! - A restored snapshot of the host is not noticed, so fencing tokens go back with it.
+//!
+//! # Files
+//! A missing directory is created with the mode 0700, and files with 0600. Files that root creates, for
+//! example with `leasehold status`, belong to the owner of the store or of its directory. On Windows, paths
+//! that would silently name another file are refused: `%LOCALAPPDATA%`, `C:leases.db`, the `/c/data` of Git
+//! Bash, and options after a `;`.
+//!
+//! A file that was removed or replaced is noticed before the next request, and opened again. The old holder
+//! relies on its lease until its next renewal. A waiter that has seen a token still gets a higher one, but a
+//! new process starts again at 1. If only the row of a lease is deleted, its tokens continue above the
+//! highest that its fence checks have seen.
+//!
+//! # Waiting
+//! Waiting processes are woken by the operating system's file events, and also poll once per `safety_poll`.
+//! Linux allows each user 128 listeners for such events (`fs.inotify.max_user_instances`). A store that gets
+//! none reads every 20 ms, and logs that. Other systems do not report that a file was closed, so crashes are
+//! looked for every 100 ms there. Windows can report a change late, so a waiting process reads the file every
+//! 100 ms.
+//!
+//! Waiters for a lease are served in order. Processes that wait for the file's lock, or for that of
+//! `fence check`, are not. If two processes use one replica id for the same lease, a message reaches only one
+//! of them.
+//!
+//! # Fast crash detection
+//! With `crash_witness`, the holder's process keeps a file in `PATH-sessions/` locked. Others take its leases
+//! as soon as they can lock that file. The replica that takes the last of them removes the file.
+//!
+//! - If the file is missing, or is a copy, others wait for the ttl.
+//! - They also wait if a store is dropped while its leases are held, because the work may go on in that
+//!   process.
+//! - Programs that the process starts do not inherit the lock. A forked child that never executes a program
+//!   does, so its parent seems alive for as long as the child lives.
 //!
 //! # Map
 //! The private modules, for contributors:

@@ -13,8 +13,33 @@
 //! An address lists the members of the ensemble: `zookeeper://USER:PASSWORD@HOST:PORT,HOST:PORT/CHROOT`. The
 //! login is optional, the port defaults to 2181, and the chroot to `/leasehold`. Use `zookeepers://` for TLS.
 //!
-//! [`docs/semantics/zookeeper.md`](https://docs.rs/crate/leasehold-zookeeper/latest/source/docs/semantics/zookeeper.md)
+//! [`docs/stores/zookeeper.md`](https://docs.rs/crate/leasehold-zookeeper/latest/source/docs/stores/zookeeper.md)
 //! describes the parameters, and what the store guarantees.
+//!
+//! # Time
+//! Leases expire by the clock of the ensemble's leader, as each client estimates it. So a lease can end some
+//! milliseconds late, but never early. A new leader restarts the ttl of each lease that is not overdue by
+//! more than five minutes.
+//!
+//! # Consistency
+//! Each read is preceded by a `sync`, so a member that is behind catches up first. A leader that has just
+//! been replaced may still return old data. But every grant, renewal and fence check is a conditional write,
+//! which that leader cannot commit.
+//!
+//! If the ensemble comes back without its data, running replicas create the chroot again.
+//!
+//! # Loopback ports
+//! The process opens one loopback port for each member, through which it adds TLS and `TCP_NODELAY` to the
+//! connections of the client library. With a client certificate, these ports serve only the process itself.
+//! It checks that in Linux's `/proc`, or else with `/usr/sbin/lsof`, as on macOS.
+//!
+//! # Cost
+//! | operation | requests | writes of the ensemble |
+//! |---|---|---|
+//! | acquire, renew or release | 2 | 1 |
+//! | ask for a held lease | 1 | 0 |
+//! | learn of a change | 1 | 0 |
+//! | read the leader's clock, in a process that writes nothing else | 1 every 5 s | 1 |
 
 // Map of the private modules:
 //

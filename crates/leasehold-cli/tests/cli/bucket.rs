@@ -36,9 +36,9 @@ pub fn prune_allows_for_the_inexact_clock(url: &str) {
     assert_eq!(output(&mut on(url, &prune)), (0, String::new(), String::new()));
 }
 
-/// The policy of `docs/semantics/bucket.md`, for the bucket and the prefix of the tests.
+/// The policy of `docs/stores/s3.md`, for the bucket and the prefix of the tests.
 pub fn policy() -> String {
-    let page = include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/semantics/bucket.md"));
+    let page = include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/stores/s3.md"));
     let (_, policy) = page.split_once("```json").unwrap();
     policy
         .split_once("```")

@@ -15,7 +15,7 @@ use std::{
 
 /// The rules that the page of the store recommends.
 fn rules() -> &'static str {
-    let page = include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/semantics/consul.md"));
+    let page = include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/stores/consul.md"));
     let (_, rules) = page.split_once("```hcl\n").unwrap();
     rules.split_once("```").unwrap().0
 }
