@@ -9,6 +9,14 @@
 //! A holder *trusts* the gate, that is, relies on it to exclude other writers, until shortly before it
 //! expires. With a ttl of 10 s, trust ends 8 s after the holder sent its last successful write. The *mark* of
 //! a resource is the highest fencing token that it has accepted.
+//!
+//! On a slow store, the ttl of a gate with one holder is ten times the latency of a write, from 10 s to 60 s.
+//! A shared gate keeps 10 s. If the latency jumps from milliseconds to 2 s or more, the gate cannot adapt in
+//! time, and the command behind it may be ended.
+//!
+//! A shared gate is extended by a write with a new version, so that no late extension can shorten it. On
+//! etcd, these writes fail while the cluster is over its quota. A holder whose swaps meet three newer
+//! versions counts the last of them as its own extension.
 
 use super::Shared;
 use crate::{

@@ -2,6 +2,14 @@
 //!
 //! A store refuses an update as a whole, and does not say for which topic. So a refused update is bisected to
 //! find the topics that caused the refusal.
+//!
+//! After 64 refusals, the remaining topics count as refused too. A new watch or inbox with a refused topic
+//! fails, but a live scope, such as that of a node's held leases, still opens. A watch that is already open
+//! reports the refusal, and its refused leases are read once a second, as is a refused inbox. A failed read
+//! is reported only to the watches of its leases.
+//!
+//! Once a second, one refused topic is requested again. If the store accepts it, all others are requested
+//! too.
 
 use crate::{
     StoreErrorKind,
