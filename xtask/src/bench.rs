@@ -2,6 +2,7 @@
 //!
 //! Only the scenarios in simulated time are part of a gate, because a busy machine is not a bug.
 
+mod readme;
 mod scenarios;
 
 use std::path::{Path, PathBuf};
@@ -33,7 +34,7 @@ struct Row {
 }
 
 /// Runs the benchmarks, prints their tables, and writes them to `docs/performance.md`. With `parts`, only the
-/// tables that have them.
+/// tables that have them. The README's short table then gets the figures of that page.
 ///
 /// # Errors
 /// When the benchmarks do not build, or one of them cannot be carried out.
@@ -41,7 +42,10 @@ pub(crate) fn run(parts: &[String]) -> Result<bool> {
     crate::servers::ready()?;
     let program = build()?;
     let page = crate::root().join("docs/performance.md");
-    step::run(step::at_root(program).arg("--keep").arg(page).args(parts))?;
+    let measured = step::run(step::at_root(program).arg("--keep").arg(page).args(parts));
+    // A run that has failed may have rewritten some tables.
+    let quoted = readme::rewrite();
+    measured.and(quoted)?;
     Ok(true)
 }
 
