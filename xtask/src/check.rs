@@ -95,18 +95,20 @@ fn deny() -> Result<Verdict> {
 }
 
 fn book() -> Result<Verdict> {
-    let Some(mdbook) = tool(&tools::MDBOOK)? else { return Ok(NO_TOOL) };
-    let output = crate::target().join("book");
-    step::run(step::at_root(mdbook).args(words("build docs --dest-dir")).arg(&output))?;
     let docs = crate::root().join("docs");
     let summary = fs::read_to_string(docs.join("SUMMARY.md"))?;
     let mut pages = Vec::new();
     collect_pages(&docs, Path::new(""), &mut pages)?;
+    pages.sort();
+    crate::manual::check(&pages)?;
     // mdBook leaves them out without a word.
     pages.retain(|page| !summary.contains(&format!("({})", page.display())) && !page.ends_with("SUMMARY.md"));
     if !pages.is_empty() {
         bail!("docs/SUMMARY.md does not name {pages:?}");
     }
+    let Some(mdbook) = tool(&tools::MDBOOK)? else { return Ok(NO_TOOL) };
+    let output = crate::target().join("book");
+    step::run(step::at_root(mdbook).args(words("build docs --dest-dir")).arg(&output))?;
     // A link that works among the sources can still fail between the rendered pages. The page 404 is only for
     // a web server.
     let Some(mut lychee) = tool(&tools::LYCHEE)?.map(step::at_root) else { return Ok(NO_TOOL) };

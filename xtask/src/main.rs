@@ -6,6 +6,7 @@
 //! | `release` | the gate of a release: features, macOS, Windows, compatibility, packages, scenarios, the extended tests, seeded faults |
 //! | `gate` | runs the steps of a gate, and prints the summary |
 //! | `circles` | a step of `check`: circles of imports between modules |
+//! | `manual` | a part of the step `book` of `check`: the links and release numbers that a page for users must not have |
 //! | `notices` | the licences of the dependencies, for the archive and the image |
 //! | `package` | a step of `release`: the packages, used from outside the checkout |
 //! | `macos` | a step of `release`: the code for macOS, checked by the compiler |
@@ -17,7 +18,7 @@
 //! | `features` | one set of features for the quick tests, and one for all others |
 //! | `results` | the file with verdicts and times, by which a later run leaves out what has passed |
 //! | `chaos` | a test of every trouble at once, for as long as wanted |
-//! | `bench` | the measurements, kept in the book |
+//! | `bench` | the measurements, kept in the book and in the README |
 //! | `book` | mdBook's preprocessor, for links that leave the book |
 //! | `servers` | the servers that the tests run against: found, or installed |
 //! | `tools` | the other programs these need: found, or installed at a pinned version |
@@ -35,6 +36,7 @@ mod features;
 mod fix;
 mod gate;
 mod macos;
+mod manual;
 mod notices;
 mod package;
 mod release;
@@ -72,7 +74,8 @@ Usage: cargo xtask <VERB>
                   kill, pause, cut off, restart, force and hand over at random, and check every invariant over what was
                   logged. STORE is sqlite, redis, postgres, etcd, zookeeper, consul, kubernetes or bucket
   servers         install all servers of the tests into target/tools
-  bench [PART…]   measure the tables of docs/performance.md, or those with these parts, and rewrite them; allow half an hour
+  bench [PART…]   measure the tables of docs/performance.md, or those with these parts, and rewrite them and the
+                  README's figures; allow half an hour
   bench --compare [--with VERSION]… [PART…]
                   measure this release and the last, or those named, and print them side by side; by default calls,
                   messages and `scenarios`. `scenarios:PATTERN` runs only the scenarios with that in their names
