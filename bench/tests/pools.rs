@@ -1,4 +1,4 @@
-//! What a pool does to a session lock that a borrower forgot (B44, B46), as `docs/reference/stores/postgres.md` reports it.
+//! What a pool does to a session lock that a borrower forgot (B44, B46), as the documentation of `session_lock` reports it.
 
 use anyhow::Result;
 use leasehold_testkit::postgres::{PgBouncer, PoolMode, Postgres};
