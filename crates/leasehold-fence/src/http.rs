@@ -41,6 +41,10 @@
 //! # }
 //! ```
 //!
+//! Build the client with `redirect(Policy::none())`, and count only a 2xx status as a write. A client that
+//! follows a redirect may repeat the request as a GET without its body, and `error_for_status` does not fail
+//! for a redirect.
+//!
 //! # Responses
 //! | status | when | in gRPC |
 //! |---|---|---|

@@ -72,6 +72,11 @@
 //! Give resources in different databases different names. Each process caches which marks it has raised, and
 //! the cache does not distinguish between databases.
 //!
+//! The SQL function `fenced` refuses a stale token with SQLSTATE `LH001`. The error's detail has four lines:
+//! the resource, the lease, the presented token and the mark. If you call that function yourself under a
+//! term, pass the last two as a `Stale` to `Term::outranked`, and return the error. The next term then gets a
+//! token above the mark.
+//!
 //! A table with a [`FenceTrigger`] also refuses stale tokens if a program sets `leasehold.fence` without
 //! calling `fenced` first. But its first write and the reads before it can then miss the old holder's last
 //! commit. If that write has to wait for the old holder, it fails with a serialization failure (`40001`).

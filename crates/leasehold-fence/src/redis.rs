@@ -58,6 +58,14 @@ use std::time::Duration;
 /// A `ClusterConnection` sends a command again after an I/O error. The write may then be made twice, or be
 /// reported as refused although it was made. An opened [`Database`] prevents both.
 ///
+/// The Redis user needs `+eval +evalsha +get +set`, the commands of its writes, and access to the keys of the
+/// data and of the mark. Your connection must follow a failover by itself, and a proxy must route by hash
+/// tags. You may repeat an `Unknown` write under the same token.
+///
+/// Do not delete the mark's key between runs, because that removes the protection. Use [`retire`](retire())
+/// instead. If the key holds something other than a token, each write fails with `Unreadable` until you
+/// repair it.
+///
 /// # Examples
 /// <!-- recipe: api-plain-redis -->
 /// ```no_run

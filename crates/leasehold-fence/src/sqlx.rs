@@ -26,6 +26,7 @@
 //!   minute.
 //! - The calls work behind PgBouncer in transaction mode. sqlx itself needs
 //!   `ignore_startup_parameters = extra_float_digits` there.
+//! - A connection that goes silent just as it returns to the pool occupies its place until TCP gives up.
 //! - The feature also builds tokio-postgres. Fence columns, session locks and row claims need that client.
 
 mod abandon;

@@ -136,6 +136,9 @@ impl TransactionLock {
     /// The client must not be in a transaction. This works behind poolers in session mode and in transaction
     /// mode.
     ///
+    /// The server must be a primary. A standby is refused, because its advisory locks do not exclude those of
+    /// the primary.
+    ///
     /// # Errors
     /// Returns a [`LockError`] if the lock cannot be acquired, or if `work` or the commit fails. Each variant
     /// documents what is known about the outcome.

@@ -20,6 +20,22 @@
 //! | `contention` | tells a contended join from a silent store |
 //! | `nesting` | notices work that waits for itself |
 //! | `shutdown` | when the shutdown of the node reaches a hold |
+//!
+//! # What a hold costs its process
+//!
+//! `cargo xtask bench --compare hold-cost` shows the processor time of an uncontended hold, and the memory of
+//! a held lease. No single function dominates. What counts most is the memory that stays allocated during a
+//! request, because it has left the processor's cache by the time of the response. So box rare futures, and
+//! create on first use what few holds need. An `async fn` keeps two copies of an argument that it borrows, so
+//! do not pass it large ones by value.
+//!
+//! These costs remain on purpose:
+//!
+//! * Each request passes through the store client, and has a task. A request must outlive its caller, and one
+//!   owner must be able to undo it.
+//! * Renewals are registered at once, because work that blocks its thread could hold up a later step.
+//! * Ids come from the system's random number generator. A generator in the process would repeat attempt ids
+//!   and versions after a fork, or in a restored virtual machine.
 
 mod admission;
 mod contention;
@@ -94,7 +110,10 @@ use wait::Wait;
 /// # Fairness
 ///
 /// Callers that wait are served by [priority](Self::priority), and then in the order of their arrival, on
-/// all replicas together. In a very long or overloaded queue, the order between replicas is approximate.
+/// all replicas together. Within one node, that order is exact. Between nodes it is approximate: a slow or
+/// overloaded node can be overtaken, and so can a caller in a very long queue. An exclusive
+/// [`try_once`](Self::try_once) does not queue at all. The order affects only who is next, and never mutual
+/// exclusion.
 ///
 /// # Deadlocks
 ///
@@ -233,6 +252,37 @@ impl Lease {
     /// As with any expiry, the note of the last exclusive holder is then lost.
     ///
     /// A sharer cannot use a [`crash_witness`](Self::crash_witness).
+    ///
+    /// # If a sharer crashes
+    ///
+    /// Each join, renewal and release of another sharer restarts the ttl of the shared lease. So an exclusive
+    /// caller waits until the living sharers have left, and then for one more ttl, even if the crash was long
+    /// ago.
+    ///
+    /// An exclusive caller that repeats `try_once` or a short wait, while sharers keep coming, fails for
+    /// about two ttls. After the first, a failed try that finds no living sharer holds new sharers back, so
+    /// that the lease expires during the second. That does not happen if the ttl is above a minute. The tries
+    /// then fail for as long as sharers keep coming, and a warning names the seats. Let the caller wait for
+    /// longer than the ttl, or force a release.
+    ///
+    /// # Limits
+    ///
+    /// * All seats are in one entry of the store, so only one process can join in two round trips. A hundred
+    ///   processes that start together can take seconds to join, and a distant one among 60 can take minutes.
+    /// * Far from the store, a sharer's `try_once` or short wait can take seconds, because it waits for a
+    ///   join that its node has already begun.
+    /// * Each renewal rewrites that entry, so the renewals of different processes conflict, and one can take
+    ///   three writes. With the default ttl, responses that take 1.5 s can already cost a sharer its lease.
+    /// * On etcd, those writes fill the history, so keep its compaction on. On a slow etcd, a shared lease
+    ///   can expire half a ttl late.
+    /// * With the default ttl, a node that keeps beginning holds of 30 s uses about ten seats, because it
+    ///   takes a new one in each renewal interval. Give such holds a longer ttl.
+    /// * A stream of exclusive callers with `try_once` can starve a waiter that is far from the store.
+    /// * If an exclusive caller crashes while it waits, the sharers behind it run one at a time for about 10
+    ///   s. On a store that does not expire entries by its own clock, some process must live that long to
+    ///   notice the crash. If all processes are shorter, this can last for minutes.
+    /// * A failover that loses writes can revive a shared term whose token a fenced resource already rejects.
+    ///   That term ends once an exclusive caller comes, or a rejected sharer asks again.
     pub const fn shared(mut self) -> Self {
         self.access = Access::Shared;
         self
@@ -290,6 +340,12 @@ impl Lease {
     /// [`wait`](Self::wait) covers them all. If any lease cannot be acquired, the others are released with
     /// their notes unchanged.
     ///
+    /// The leases that are already acquired are renewed while the call waits for the others. If one is lost
+    /// before the work begins, all are released, and the wait begins again with the time that is left.
+    ///
+    /// A resource that you [open](Term::open) under such a hold is fenced by each of its names. The next
+    /// holder of any of them waits for a late write, or that write is refused.
+    ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")]
     /// # async fn main() -> Result<(), leasehold::BoxError> {
@@ -324,11 +380,13 @@ impl Lease {
     /// this if you lock a new name for each order or request. By default, a name stays for ever.
     ///
     /// `time` must be at least 30 s and at least twice the ttl, or the hold fails with
-    /// [`ConfigError::ForgetTooSoon`]. The name is usually gone within one and a half times that. The nodes
-    /// that use this setting remove such names in the background, so it takes no job of yours.
+    /// [`ConfigError::ForgetTooSoon`]. The nodes that use this setting remove such names in the background,
+    /// so you need no job of your own. A node that has created 10,000 names without the setting warns once,
+    /// and `leasehold doctor` warns of as many unused names in the store.
     ///
-    /// If the name returns, its fencing token is still higher than all before it, but the term has no
-    /// predecessor. The hold that began the last term decides, and a lease with a note stays.
+    /// If the name is used again, its fencing token is still higher than all before it, but the term has no
+    /// predecessor. The tokens that your own database has recorded for the name are not removed. Retire those
+    /// with the crate `leasehold-fence`.
     ///
     /// **On SQLite, etcd and ZooKeeper, no process of version 0.1.10 or earlier may use the same names.** On the
     /// first two, it would count their tokens from 1 again. On ZooKeeper, its late write could replace the lease
@@ -346,6 +404,59 @@ impl Lease {
     /// # Ok(())
     /// # }
     /// ```
+    ///
+    /// # When a name is removed
+    ///
+    /// The processes that have used this setting take turns to *sweep* the store: to list all leases, and
+    /// remove those whose time has passed. They sweep twice within the shortest `time` among them. So a name
+    /// usually goes after one to one and a half times its `time`, together with the tokens that fence checks
+    /// have recorded for it in the store. After a crash, add the ttl and half of `time`.
+    ///
+    /// * Where the store's clock is only estimated, a sweep also allows for the error of that estimate.
+    ///   However short `time` is, a name then stays for over five minutes on Consul, and for over 45 s on
+    ///   Kubernetes and S3.
+    /// * The hold that began the last term decides. After a term without this setting, the name stays.
+    /// * A lease with a *note*, the state that a holder leaves for the next, stays until a term has taken
+    ///   that note and leaves none.
+    /// * While no process uses the setting, nothing is removed.
+    /// * So that short-lived processes sweep too, the first such hold of a process waits for a sweep that is
+    ///   due, for at most a second or a quarter of its ttl. If a listing takes longer, and no process lives
+    ///   that long, run `leasehold prune`.
+    /// * If the store has many names without the setting, sweeps pause for ten times as long as it takes to
+    ///   list those, so names go later. Prune them once.
+    ///
+    /// Some stores keep a remainder, which only `leasehold prune --retired` removes. **A bucket keeps a
+    /// tombstone of 40 bytes for each name**, and each sweep lists those. ZooKeeper keeps the nodes of the
+    /// locks that `leasehold fence check` has taken for the name, and Redis keeps such a lock if its holder
+    /// has crashed.
+    ///
+    /// # Fencing tokens
+    ///
+    /// Tokens keep rising after a name was forgotten, also for holds without this setting. On the memory,
+    /// SQLite and etcd stores, all new names then start above a common minimum token, and no longer at 1.
+    /// That minimum is stored under the name `leasehold`, and must never be removed. On the other stores,
+    /// tokens follow the clock, which must not be set back by more than 15 s.
+    ///
+    /// * A request that arrives so late that its name was used and forgotten meanwhile fails. It may keep the
+    ///   name busy for one ttl.
+    /// * A fence check in the store refuses a token that is as old as the forgotten ones, as soon as its
+    ///   lease has issued a higher one, or its first term is over. But while such a late request keeps a name
+    ///   busy, the check accepts that request's token, which a former term may also have had. A check in your
+    ///   own database does not have this gap.
+    /// * On the memory, SQLite, etcd and Consul stores, a new name can refuse further [sharers](Self::shared)
+    ///   until its first renewal, if two sweeps pass before that. This needs a ttl of over 45 s, and also
+    ///   affects names without the setting. Expect the same on Kubernetes and S3, which expire leases as
+    ///   Consul does.
+    ///
+    /// # Cost and permissions
+    ///
+    /// Sweeps read each name several times before they remove it. On Redis, callers that take locks without a
+    /// pause can lose nearly half of their rate. The benchmark `forgetting` measures that.
+    ///
+    /// Processes with this setting must be allowed to list and delete leases, and to write the fence entries
+    /// of the name `leasehold`. On SQLite and etcd, all processes that use the names must be able to read
+    /// those entries. On Redis, sweeps need `+scan` in a Cluster or behind a sharding proxy, and if the names
+    /// have passed fence checks in the store. A sweep that fails is logged as a warning.
     pub const fn forget_after(mut self, time: Duration) -> Self {
         self.options.forget_after = Some(time);
         self
@@ -353,6 +464,10 @@ impl Lease {
 
     /// Waits at most this long for the lease. Default: no limit. A zero duration is equivalent to
     /// [`try_once`](Self::try_once).
+    ///
+    /// In a request handler, set this even if the request has a timeout. Under overload, each caller would
+    /// otherwise get the lease just before that timeout, which then cancels its work. A hold in a spawned
+    /// task needs a limit too, or it stays in the queue after its request has ended.
     ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")]
@@ -372,13 +487,19 @@ impl Lease {
     /// A store counts as silent after the *progress timeout* without an answer. That is 2 s, but can grow to
     /// half the ttl if the store is a server. The call can take longer than `at_most` in these cases:
     ///
-    /// * The store is silent. The call fails after the progress timeout or `at_most`, whichever is longer.
+    /// * The store is silent. The call fails at the latest after the progress timeout or `at_most`, whichever
+    ///   is longer. A short wait can fail sooner, if its request times out first.
     /// * The store is slow, and `at_most` is shorter than the progress timeout. The call still acquires a
     ///   free lease, provided that the store answers each request within that timeout.
     /// * The wait of a [sharer](Self::shared) ends during a shared term that it may join. The sharer still
     ///   joins, which can take up to 45 s if many nodes join at once.
     /// * The holder seems to have [missed its renewal](crate::store::LeaseStore::is_overdue) when the wait
     ///   ends. The call waits up to the lease's ttl for the lease to expire.
+    /// * An exclusive caller gives up while sharers hold the lease. It waits up to a second more, to name
+    ///   them in its error.
+    /// * A peak of load begins, and calls queue in this node before they reach the store. A short wait can
+    ///   then last for the progress timeout. If it ends in that queue, the error reports a timeout of the
+    ///   store, and [`HoldError::is_busy`] is false.
     pub const fn wait(mut self, at_most: Duration) -> Self {
         self.wait = TimeLimit::For(at_most);
         self
@@ -434,6 +555,21 @@ impl Lease {
     ///
     /// If you drop the returned future, the work is dropped, and then the lease is released in the
     /// background. If the lease was still being acquired, it is released in case the store has granted it.
+    ///
+    /// Because the work has its own task, it can still begin just after the drop, and run until its first
+    /// `.await`.
+    ///
+    /// # If the store does not respond
+    ///
+    /// If the response to the request for the lease is lost, the request is repeated until the wait ends. If
+    /// its outcome stays unknown, the work does not run, and the error is [`HoldError::NotAcquired`]. The
+    /// lease may then stay busy until its ttl ends.
+    ///
+    /// If the release cannot be delivered, the call still returns the result of the work, usually after 5 s.
+    /// If the store's request timeout is longer, the call waits that long, but no longer than the ttl. The
+    /// node keeps repeating the release in the background, so [shut it down](Node::shutdown) before the
+    /// process ends. Callers that are still waiting then get [`HoldError::Stopped`], and so do callers whose
+    /// work does not stop in time.
     ///
     /// # Errors
     /// [`HoldError`]: a setting was refused; the lease was not acquired, or was lost; the node was stopped;

@@ -3,7 +3,7 @@
 //! Each waiter is listed in the *roster*, a list in the store that orders the waiters of all nodes. A waiter
 //! sends an acquire request only when its queue *offers* it a place. Only the store grants leases, so a stale
 //! view of the roster can cost fairness or time, but never mutual exclusion. Of the modules below, only
-//! `seats` affects safety. `docs/reference/holds.md` has the rules.
+//! `seats` affects safety.
 //!
 //! A *place* is one of the leases that would satisfy a caller. A *sharer* is a caller that wants shared
 //! access, and a *seat* is the store's entry for the overlapping sharers of one node.
@@ -25,6 +25,30 @@
 //! | `congestion` | detects when the roster overloads the store |
 //! | `id` | the format of the ids of roster entries |
 //! | `small_map` | a map whose only entry costs no allocation |
+//!
+//! # The order of waiters
+//!
+//! The roster orders waiters by priority, and then by their first poll. An exclusive `try_once` and the first
+//! request of an election do not queue. A waiter can be overtaken in three cases:
+//!
+//! * Its node does not take a free place within one *window*, which is at least 100 ms. The place then goes
+//!   to the next waiter, and the overtaken one gets another chance after ten windows.
+//! * It came less than 50 ms before the other caller, because a node relies on its copy of the roster for
+//!   that long.
+//! * The other caller cannot read the roster, because the read fails or takes over a second.
+//!
+//! An exclusive caller spends at most a third of its wait on the windows of others, and as much on that read.
+//! So callers with very short waits can keep overtaking a slow node, or a patient caller behind a crashed
+//! one.
+//!
+//! A free lease waits one window for each crashed or paused node ahead, for at most 32 nodes. That repeats
+//! until their entries expire, which takes four ttls, but between 10 s and 20 minutes. The entry of an
+//! exclusive waiter for a plain lease keeps sharers out, so it lasts only 10 s, or longer on a slow store. A
+//! living waiter whose entry has expired joins again at the end. A `hold_scoped` that is no longer polled can
+//! keep a free lease waiting for two ttls.
+//!
+//! The waiters of a semaphore ask at the same time, so the second may get a place before the first, which
+//! keeps its position. `turns` has the bounds for long queues.
 
 mod arbiter;
 mod choice;

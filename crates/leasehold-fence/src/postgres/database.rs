@@ -13,6 +13,14 @@ use tokio_postgres::Client;
 /// `C` is the pool's type of connection. The database needs the [marks](super::install_marks), and the role
 /// needs the rights of [`grants_sql`](super::grants_sql). [`Opened`] lists the guarantees.
 ///
+/// Callers that wait for a busy pool are served in their order only if they use clones of one `Database`. A
+/// connection whose transaction was dropped is discarded if it stays silent for a minute.
+///
+/// If a synchronous standby is missing, commits hang. After your timeout has dropped one, `begin` waits, and
+/// warns that "an earlier transaction has not ended". A server on which all connections hang looks like a
+/// busy pool until 8 s after your timeout has dropped a statement, so the work moves to another replica that
+/// much later.
+///
 /// # Examples
 /// <!-- recipe: api-opened-postgres -->
 /// ```no_run

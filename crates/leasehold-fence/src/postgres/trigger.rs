@@ -39,6 +39,9 @@ pub(crate) fn present_sql(schema: &str) -> String {
 /// [`FencedError`]. This also applies to the table's partitions and to tables that inherit from it, even if
 /// they are written directly.
 ///
+/// A DELETE in a table that this one refers to with `ON DELETE CASCADE` needs a token too, even if no row of
+/// this table matches. The cascade fires the triggers for its statement, and not only for its rows.
+///
 /// For a partition that is created later, only row changes are checked. Create the triggers again to check
 /// its TRUNCATE too. The table's owner and superusers can disable the triggers, and they do not fire in
 /// sessions with `session_replication_role = replica`.
@@ -46,6 +49,9 @@ pub(crate) fn present_sql(schema: &str) -> String {
 /// The triggers admit one lease. For a table that all shards or partitions of a group write, run
 /// `SELECT leasehold.guard_table_for_group('invoice', 'invoices', 'GROUP')` in place of [`Self::install`].
 /// Each shard then presents its token with the mark of its own lease.
+///
+/// A table has only one such guard. Installing another fails if that would lock shards out, and warns if it
+/// replaces the guard of any other lease.
 ///
 /// ```
 /// use leasehold_fence::{Mark, postgres::FenceTrigger};

@@ -25,6 +25,19 @@ use std::{fmt, sync::OnceLock};
 ///
 /// The user needs `+eval +evalsha +get +set +getrange +setbit`, the commands of its writes, and access to
 /// these keys and to those of the data. With `+persist`, it can also delete at a server that is full.
+///
+/// # Costs and limits
+/// Opening, a read and a write are one script each. A refused or unknown write costs one or two more.
+///
+/// * A write that the client sends twice, as a `ClusterConnection` does after an I/O error, takes effect
+///   once, and is `Unknown`. A write that more than 65,536 later requests have overtaken may be skipped, and
+///   is then `Unknown` too.
+/// * A write to a server that is away or read-only is `Unknown`, and later calls wait until that server
+///   accepts writes. A read waits for a primary too.
+/// * At a full server, writes other than deletions fail, and the health probe takes that for an outage.
+/// * A `ConnectionManager` stays on a former primary that keeps its connections open, and its replica then
+///   hands its work over. If all replicas are affected, run `CLIENT KILL TYPE normal` on that server.
+/// * Redis replicates asynchronously, so a failover can lose confirmed writes.
 #[derive(Clone)]
 pub struct Database<C> {
     connection: C,

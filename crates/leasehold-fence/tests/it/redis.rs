@@ -252,7 +252,7 @@ async fn check_refusals(flavour: Flavour) {
     assert_eq!(server.cli(&["GET", "{d}:s"]).text(), "x", "{flavour:?}: nothing was written");
 }
 
-/// As `docs/semantics/redis.md` gives them.
+/// As the API documentation of `leasehold_fence::redis` gives them.
 async fn check_rights(flavour: Flavour) {
     let server = Redis::new().flavour(flavour).start().await.unwrap();
     let rights = "on >pw resetkeys ~{d}:* -@all +eval +evalsha +get +set +hset";

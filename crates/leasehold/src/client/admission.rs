@@ -3,6 +3,53 @@
 //! The rule is that a node's requests are bounded by what the store answers, however many callers have left.
 //! [`State`] decides who may go, by the [`Class`] of each request. This module gives it the time, and wakes
 //! those who wait.
+//!
+//! Callers can arrive faster than the store serves them. If each sent its requests, the responses would come
+//! after the callers had left, and the store would only grant leases and take them back. So a new hold waits
+//! in the node's *backlog* until there is room, before it joins the queue of its lease. There is no setting.
+//! The metrics `leasehold.admission.backlog` and `leasehold.admission.limit` show the state.
+//!
+//! # What goes first
+//!
+//! * Renewals, first releases and the opening of watches never wait.
+//! * Requests of elections and groups need only room below a fixed bound on the requests in flight.
+//! * Requests of holds that have begun, of their queues, of schedules and of nested holds need room below an
+//!   adaptive limit, which follows the latency of acquire requests.
+//! * New holds, the repetition of a hold's failed request, and the clean-up get the room that all those have
+//!   left, or go as an occasional probe.
+//!
+//! The node's usual load passes while the store responds, so only the excess waits. After timeouts, the node
+//! sends only probes, so the first hold after a silent outage can wait for a few seconds.
+//!
+//! All callers of one name are admitted together, in their order. Other nodes see a caller, and its priority,
+//! only from its admission on. A caller that leaves the backlog has cost the store nothing. One that leaves
+//! during its request costs a release, or a few reads if the response was lost.
+//!
+//! # Limits
+//!
+//! Each node has its own limit, and learns of a peak only from its own responses. Holders exclude each other
+//! in all of these cases, but callers wait longer or fail:
+//!
+//! * A new node starts with a low limit, so a burst of holds takes several round trips where one would do.
+//! * If the store has become slow without being saturated, the limit grows slowly, and a burst can take a
+//!   minute or more. If the latency of a far store keeps changing, the limit can stay too low for an
+//!   unusually high load.
+//! * A node takes the latency of its first response for the distance of the store. A large fleet whose nodes
+//!   make their first requests during a peak therefore recovers slowly.
+//! * Each node keeps a few requests in flight, so a large fleet at a small store has a long queue there.
+//!   Callers that cancel then waste much of the store's work, and callers with a `wait` less of it. The store
+//!   must be able to serve one request of each node within its timeout, and a hold of each node every few
+//!   seconds.
+//! * Each new connection to PostgreSQL first sends its statements, which delays the recovery on a narrow
+//!   link. Older releases of etcd need one more read for each new name.
+//! * Callers that contend for a few names get only a part of the store's capacity during a peak, and almost
+//!   none in a large fleet.
+//! * Clients that repeat a call at once after a short timeout contend with their own abandoned attempts. They
+//!   can keep a small store saturated after the peak.
+//! * A hold in the backlog has no task, but still costs memory and processor time. If the processors are the
+//!   bottleneck, fewer holds are served as the load rises.
+//! * The requests of the user's work, including those to an opened resource, pass no admission. If they share
+//!   a saturated link with the leases, hardly any work ends in time.
 
 mod backlog;
 mod limit;

@@ -26,8 +26,13 @@ use tokio::{runtime::Handle, sync::oneshot};
 /// **A loss does not stop your code.**
 /// Call [`Term::check`] before each unit of work, and send the fencing token with each write.
 /// With [`Lease::abort_on_overrun`], a guard that is kept after a loss ends the process.
+/// After a loss, [`Term::quiescing`] and [`Term::ended`] resolve, and [`release`](Self::release) fails.
 ///
 /// The guard is `Send`, `Sync` and `'static`, and keeps its node alive.
+///
+/// Bind it to a name, because `let _ =` drops it at once. For two leases, take one guard with [`Lease::and`].
+/// At a saturated store, nested guards serve far fewer callers, because the inner one waits in the node's
+/// backlog while the outer lease is held.
 ///
 /// ```
 /// # #[tokio::main(flavor = "current_thread")]
@@ -51,6 +56,8 @@ use tokio::{runtime::Handle, sync::oneshot};
 /// A drop, on any thread, releases the lease in the background. So a `try_once` right after it may still find
 /// the lease busy. After an ordinary drop, the next holder's [`Term::predecessor`] reports the outcome of the
 /// work as unknown. After a drop during a panic, it reports the work as failed.
+/// If your work has failed, drop the guard, or call [`Term::work_ended`] before you release it. Otherwise the
+/// next holder is told that the work has finished.
 ///
 /// A guard that is leaked is renewed forever, unless [`Lease::max_silence`] is set. So is a guard whose
 /// checks fail because a task of its term has panicked, and so are its other names if one of several is lost.

@@ -26,6 +26,10 @@ const LONGEST_SUFFIX: &str = "/place/255";
 /// The limit is not stored. If callers pass different limits for the same name, the highest one bounds the
 /// number of holders.
 ///
+/// A semaphore has the timing, the waits and the guards of a [`Lease`], but cannot be shared or combined with
+/// other names. Its callers wait in the same order as those of a lease. But if several places become free at
+/// once, a later caller can overtake a waiter, which keeps its position.
+///
 /// ```
 /// # #[tokio::main(flavor = "current_thread")]
 /// # async fn main() -> Result<(), leasehold::BoxError> {

@@ -5,7 +5,7 @@
 //! bypasses the queue, and asks for each place in turn.
 //!
 //! The [`Wait`] decides when the caller gives up, and this module acts for it. An *obstacle* is the holder or
-//! the store error that keeps the caller from a lease. Other words are in `docs/glossary.md`.
+//! the store error that keeps the caller from a lease. The header of `queue` explains the other words.
 
 use super::{
     inbox::{Inbox, Msg, earliest},

@@ -21,6 +21,15 @@
 //!   that request only if the lease is indeed new.
 //! * A node that becomes first in line reads the roster while the holder is still working.
 //! * If the next waiter is on this node, one request both releases and acquires: see [`Arbiter::pass_on`].
+//!
+//! That combined request is used only if the copy of the roster is younger than 50 ms, and shows no other
+//! node before the next local caller. A waiter that is being ignored also prevents it, because that waiter
+//! can only take a free lease. The next caller counts its lease from the sending of the request. It gets its
+//! response after the previous caller has reported its end, so that events keep their order.
+//!
+//! If the term was lost, the node is shutting down, or the next caller leaves before it sends, the release is
+//! sent alone. If the store refuses the combined request, the two parts are sent separately. If its response
+//! is lost, the outcome of the release is found out first, and then the same attempt is repeated.
 
 mod sharers;
 #[cfg(test)]

@@ -8,6 +8,13 @@
 //!
 //! A hold that ends earlier releases nothing. It learns whether the seat outlasted its work from a *check*, a
 //! read of the lease.
+//!
+//! It waits a second for that check, or for the time of four joins, and then reports an unknown outcome. If a
+//! hold ends although its work has not, the seat is not released, and expires.
+//!
+//! A join outlives the hold that has begun it. If that hold leaves, the next one with the same timing
+//! inherits the request, unless an exclusive waiter is ahead of it. Only a join that nobody inherits is
+//! undone.
 
 use super::{key::Key, reads::Freshness};
 use crate::{client::store_client::ReleaseRequest, support::reply::Reply};

@@ -3,6 +3,23 @@
 //! A *turn* is the right to hold the lease once, at an entry's position. Each caller adds a turn to an entry,
 //! and removes one when it leaves. The callers use the turns in order. An entry gains further turns only in a
 //! long or congested queue. That keeps the roster short enough for every caller to read it.
+//!
+//! Priorities, and the order within a node, stay exact. Between nodes, shared entries loosen the order. A
+//! caller with `m` waiters of its priority ahead waits for at most:
+//!
+//! | the queue | holds | entries for each node and priority |
+//! |---|---|---|
+//! | has fewer than 128 waiters | `m` | one for each waiter |
+//! | is longer | `m + m/63` | 64 to 128, or a few hundred after a sudden burst |
+//! | is congested, at any length | about `1.5 m` | about four |
+//!
+//! The overtaking that any queue allows comes on top, and the bounds do not hold for a semaphore of which
+//! several places become free at once. If a caller gives up during its request, the node's next caller can
+//! inherit that request, and so overtake the waiters of other nodes.
+//!
+//! Callers ahead that give up may not shorten the wait in a long or congested queue. So under a lasting
+//! overload, the limited waits of a quiet node fail more often than those of a busy one. `leasehold status`
+//! counts entries, and not callers.
 
 use super::{id, key::Key, small_map::SmallMap};
 use leasehold_core::AttemptId;

@@ -3,6 +3,11 @@
 //!
 //! A node that keeps missing its window asks for a longer one, by adding an *extension* to the roster, the
 //! store's list of waiters. Slow nodes thus get more time, and crashed nodes do not.
+//!
+//! A window is 100 ms, or the time in which a node learns of a release on its store, if that is longer. A
+//! slow waiter is overtaken for about six of its requests, or ten for a semaphore, before its extension takes
+//! effect. If its node then crashes or pauses, a free lease waits for it for up to 10 s, or for the time of
+//! six reads if that is longer.
 
 use leasehold_core::Moment;
 use std::time::Duration;

@@ -3,6 +3,16 @@
 //! In a shared term, several *sharers* hold a lease together, like the readers of a read-write lock. While
 //! there is room, each gets a *seat* in the stored lease, usually with a [`SeatRecord`]. The store expires
 //! the term as a whole, so the term's ttl must be the longest that any sharer relies on.
+//!
+//! ```text
+//! {"v":1,"fence":7,"owner":{"holder":{"replica":"(shared)","attempt":"5f…",
+//!   "shared":{"ttl_ms":10000,"writes":12,"seats":{"5f…":"web-1","a9…":"web-2"},
+//!     "own":{"5f…":{"ttl":10000,"at":1767225600000},"a9…":{"ttl":5000,"at":1767225601200}},"visits":4}}}}
+//! ```
+//!
+//! A join that too few replicas of the store have confirmed has an unknown outcome, and is not taken back.
+//! The seat of a crashed sharer stays, and so does that of a request that arrives very late. The term then
+//! ends by expiry.
 
 use crate::{AttemptId, ReplicaId};
 use serde::{Deserialize, Serialize};

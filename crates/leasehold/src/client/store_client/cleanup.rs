@@ -3,6 +3,15 @@
 //!
 //! The [`Table`] decides what is tried when, and [`Leftover`] has the requests. This module runs the tries and
 //! the timers, as a part of the store client.
+//!
+//! A release that has failed is repeated here, and `released` is emitted when it succeeds. While the store
+//! fails, the clean-up sends about one request a second, however much is left. So under overload, a lease
+//! whose caller has left can last for its ttl. A shutdown repeats releases for as long as its time allows,
+//! but only once if the store is read-only, is full, or denies access.
+//!
+//! etcd gives each lease its whole ttl again after an outage. So a release that cannot reach the store is
+//! repeated even after the ttl, until the store responds. A node remembers 4,096 such claims, and as many
+//! attempts with an unknown outcome. They cause no event, and a shutdown does not wait for them.
 
 mod leftover;
 mod table;

@@ -1,4 +1,4 @@
-//! The times of "The end of a wait" in `docs/reference/holds.md`, in milliseconds after the call began.
+//! The times that `Lease::wait` and `Lease::try_once` promise, in milliseconds after the call began.
 
 use super::*;
 

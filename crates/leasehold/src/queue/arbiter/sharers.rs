@@ -13,6 +13,12 @@
 //! dismissed once fresh reads of the roster and the lease show that a term blocks it, or if the lease cannot
 //! be read. It sends no final request to the store, because that could take the lease from a waiting writer.
 //! Thousands of such requests would also conflict so often that none would complete.
+//!
+//! Sharers that keep coming would keep a term with a dead seat alive for ever. So a writer that gives up
+//! leaves a *barrier* in the roster, if no seat has written within its ttl, and the term's ttl is at most a
+//! minute. So does a sharer whose token a resource has rejected. While the barrier lasts, which is five ttls,
+//! joins are refused unless the term's token has changed or somebody has renewed it. The term therefore
+//! expires, and a later try finds the lease free.
 
 use super::{Action, Arbiter, ServeOutcome, Waiter};
 use crate::queue::{
