@@ -1,5 +1,0 @@
-#[tokio::main]
-async fn main() -> Result<(), leasehold::BoxError> {
-// The example goes here.
-Ok(())
-}
