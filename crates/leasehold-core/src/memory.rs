@@ -2,6 +2,19 @@
 //!
 //! Fencing works as in any other store. But the store ends with its process, and other processes cannot see
 //! it.
+//!
+//! * Each change is one step under one mutex, so no outcome is unknown unless a test injects that.
+//! * Fencing tokens rise for as long as the store lives. A fence check refuses a token that was never issued.
+//! * A repeated attempt to acquire gets the same response for as long as its lease lasts. Its id is then
+//!   refused for two further terms, and after that counts as a new request.
+//! * A forced release ends a term, but not a reservation for a successor, which has to expire.
+//! * A message is lost if its reader's inbox is full, or is dropped before it was read. If two inboxes have
+//!   the same replica id, only one of them receives it.
+//! * Writers that wait at a fence check pass in no fixed order. One that a higher token has overtaken is
+//!   rejected as stale.
+//! * A lease and its resources' highest tokens stay in memory, unless the name is forgotten or retired.
+//! * Expiry follows tokio's clock, which stops while the machine is suspended. The holder's clock does not,
+//!   so the holder stops first, and a successor waits longer than the ttl.
 
 mod entries;
 mod subscription;
