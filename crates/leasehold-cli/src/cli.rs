@@ -67,16 +67,29 @@ pub struct Cli {
 pub struct Common {
     /// The store that keeps the leases, as `sqlite:PATH` or another store's URL [default: a SQLite file in the state
     /// directory of the user].
+    ///
+    /// An empty LEASEHOLD_STORE is refused. A missing SQLite file is read as an empty store, and is created
+    /// only by `doctor`, `fence raise` and the commands that compete for leases. Every command that opens the
+    /// store, except `crontab --check`, follows SQLite's mode=rwc and PostgreSQL's migrate=true, and creates
+    /// a missing ZooKeeper chroot.
+    ///
+    /// If the store is down, a command that does not wait for a lease tries three times within a quarter of a
+    /// second. The others keep trying, with a back-off of up to 3 s, but `slot` gives up after a minute. `run
+    /// --try` waits up to 10 s for a database that is starting.
     // The value in the environment may hold a password, and `--help` is pasted into tickets.
     #[arg(long, global = true, value_name = "URL", env = "LEASEHOLD_STORE", hide_env_values = true)]
     pub store: Option<String>,
 
     /// The name of this replica. Processes may share it unless they compete for the same lease [default: host-pid-random].
+    ///
+    /// The processes of one host may all use its host name, unless they are in the same election or group.
     #[arg(long, global = true, value_name = "ID", env = "LEASEHOLD_REPLICA", hide_env_values = true)]
     #[arg(value_parser = |id: &str| ReplicaId::new(id))]
     pub replica: Option<ReplicaId>,
 
     /// Append events to this file, one JSON object a line. `-` is stderr.
+    ///
+    /// You may rename the file at any time, to rotate it. The next event opens a new file.
     #[arg(long, global = true, value_name = "PATH")]
     pub events: Option<PathBuf>,
 

@@ -1,4 +1,6 @@
-//! Registers the metrics of leasehold. `docs/telemetry.md` explains them.
+//! Registers the metrics of leasehold. `docs/reference/telemetry.md` explains them.
+//!
+//! A label must have few values, so the id of an attempt is never one.
 //!
 //! Names contain no units, because Prometheus appends them (`leasehold_renewal_duration_seconds`).
 //!

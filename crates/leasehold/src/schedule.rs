@@ -34,6 +34,24 @@
 //! The lease decides which replica runs a slot. The *ledger*, a record in the store, tracks which slots were
 //! run. The ledger is needed because a lease only prevents concurrent runs: if a job took less time than the
 //! clock skew between two hosts, both would run it.
+//!
+//! # Passing state to the next run
+//! A run gets the state that the run before it has left with `leave_note`, from `run.term().inherited()`. A
+//! run that fails or is interrupted passes that state on, unless it leaves a new one. A run that succeeds
+//! without leaving any erases it, even a manual run.
+//!
+//! # Requests to the store
+//! Each replica reads the ledger at each slot. In between, 10,000 idle schedules cost it about three requests
+//! a second. While another replica's definition is in force, a schedule makes up to three reads every 10 s.
+//! During an outage, only one schedule of a node keeps trying, and the others follow within a second of its
+//! first response.
+//!
+//! A replica repeats a failed write of the ledger for one ttl, or for three request timeouts if that is
+//! longer: by default, for 30 s. It then logs the store's error, and gives the lease up. If the end of a run
+//! was not recorded, the run counts as interrupted, as after a crash.
+//!
+//! If the log says `the store has lost the ledger`, a replica has restored the ledger as it last saw it. A
+//! later pause of the schedule is then forgotten, and a later slot may run again.
 
 mod actor;
 mod attempt;

@@ -21,6 +21,15 @@ pub struct Crontab {
     /// variables of the file, and of leasehold's environment only PATH, LANG and TZ. They get neither LEASEHOLD_STORE nor
     /// notes, and none of leasehold's descriptors or its terminal. Root refuses files, links and directories that another user
     /// owns or may write to.
+    ///
+    /// That check covers every part of the path, but accepts sticky directories such as /tmp. It accepts a
+    /// Kubernetes ConfigMap, unless its defaultMode lets the group or others write.
+    ///
+    /// The job of another user also gets HOME, USER, LOGNAME and SHELL, and the groups that the user had when
+    /// the file was loaded. It starts in / if the user may not enter HOME. It has a new session, without
+    /// root's session keyring, capabilities, blocked signals or ignored standard signals. Its umask is 022,
+    /// or that of leasehold where that is stricter. It writes to two pipes, whose output leasehold passes on,
+    /// and drops if nobody reads it for 5 s.
     #[arg(long)]
     pub system: bool,
     /// Options of `cron` for all jobs, as one argument: '--promise at-most-once --missed skip'. Comments in the file

@@ -76,6 +76,11 @@ pub enum EntityVerb {
     ///
     /// A group has one trigger, one variant or task, and errors that differ only in ids and numbers. The repairs take its id as
     /// --group. The search stops after 100,000 rows of each sort.
+    ///
+    /// The variant is the first name in the JSON of a message. Error codes do tell groups apart. A code is a
+    /// number of up to four digits after status, code, errno, signal or error, or the word after SQLSTATE. So
+    /// is a number from 300 to 599 after a word such as HTTP or answered, or before a phrase such as Bad
+    /// Gateway. The log and the console group errors in the same way.
     Failures {
         /// The kind.
         kind: String,
@@ -89,6 +94,8 @@ pub enum EntityVerb {
     /// Print the keys whose work fails, has waited longest, or is the most.
     ///
     /// The work of a key is its messages, and its timers, tasks and alarm that are due or have failed.
+    ///
+    /// The search stops after 1,000,000 rows of each sort of work.
     Stuck {
         /// The kind.
         kind: String,
@@ -119,6 +126,9 @@ pub enum EntityVerb {
     /// Print the state, shard, alarm, timers, tasks, waiting messages and dead letters of an entity.
     ///
     /// With --store, also print which replica owns its shard.
+    ///
+    /// What is shown of a running task can be 2 s old, and after a crash 10 s. The error and the age of an
+    /// alarm are kept for an hour after its latest failure.
     Show {
         /// The kind.
         kind: String,
@@ -132,6 +142,9 @@ pub enum EntityVerb {
     ///
     /// A `Reply` in it is written as null, and no answer comes back. A message that the entity cannot read holds up its later
     /// messages until it has become a dead letter.
+    ///
+    /// Such a message may be a mistake, so its attempts count as failures at once. Any message that is sent
+    /// this way can be handled a second late.
     Send {
         /// The kind.
         kind: String,
@@ -142,6 +155,9 @@ pub enum EntityVerb {
         value: Option<String>,
     },
     /// Print the messages of a kind that have failed too often.
+    ///
+    /// A timer, task or alarm becomes a dead letter only if it is set aside, or keeps ending its process.
+    /// Cancelling or replacing a timer or task also deletes its dead letter.
     DeadLetters {
         /// The kind.
         kind: String,
@@ -155,6 +171,8 @@ pub enum EntityVerb {
     /// End the pause of messages, timers, tasks and alarms that have failed, and print them.
     ///
     /// Run `revive` first, or the retried messages overtake the dead letters of their keys.
+    ///
+    /// With ids, --all or only --key, the command warns if that happens.
     Retry(OrderedRepair),
     /// Make messages, timers or tasks dead letters, so that later messages go on, and print them.
     ///
@@ -174,6 +192,8 @@ pub enum EntityVerb {
     ///
     /// Do so just before the fix takes effect, or the later messages of a key can come first. If the fix takes longer than the
     /// attempts of a message, it becomes a dead letter again. Revive work that ends its process only after the fix.
+    ///
+    /// A revived alarm runs its handler once. An id also retries waiting work that has failed.
     Revive(OrderedRepair),
     /// Delete dead letters, and print them.
     ///
@@ -184,6 +204,9 @@ pub enum EntityVerb {
     ///
     /// The term of each key's shard ends with its next commit, so that nothing comes back from its memory, and a new term begins
     /// at once. Name many keys in one command, so that this happens once for each shard.
+    ///
+    /// The tasks of an erased entity go on until that commit. A long history is deleted first, in steps, and
+    /// a replica deletes the entries that are written meanwhile.
     Erase {
         /// The kind.
         kind: String,
@@ -217,6 +240,9 @@ pub enum EntityVerb {
     ///
     /// Stop its replicas and its senders first; owners that still run can commit nothing. After an interruption, repeat the command.
     /// A later repetition moves the messages that were sent to the old name since.
+    ///
+    /// Newer messages may overtake those. Without --force, the command refuses while the group has replicas,
+    /// or if the store does not know the group. Without a store, it only warns.
     Rename {
         /// The present name.
         old: String,

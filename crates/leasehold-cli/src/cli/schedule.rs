@@ -18,7 +18,7 @@ pub enum Schedule {
     ///
     /// The states are ok, running, retrying, paused, failed (the last slot was given up, and no manual run of it has
     /// succeeded), missed (a slot was not run, and no run has succeeded since), overdue (a slot should have begun or ended
-    /// more than a minute ago), ahead (the ledger is ahead of this clock) and retired (removed from its crontab). On a
+    /// more than a minute ago), ahead (its record is ahead of this clock) and retired (removed from its crontab). On a
     /// terminal, lines are shortened to 100 columns, unless names would then look alike; --json shortens nothing.
     #[command(after_help = exit::LIST_HELP)]
     List(ListSchedules),
@@ -28,6 +28,8 @@ pub enum Schedule {
     /// Print the open slots and the latest ten runs, with their outcomes and failed attempts.
     ///
     /// The history has 4 KiB. The attempts and standard error of older slots are kept while there is room.
+    ///
+    /// A slot is one scheduled time. Of a series of missed slots, only the last is shown.
     #[command(after_help = exit::DEFAULT_HELP)]
     History(History),
     /// Run a command on this host as the job of a schedule: now, or for slots of the past.
@@ -44,6 +46,10 @@ pub enum Schedule {
     /// '2026-03-01 03:00:00 +0100' or @1772330400.
     Run(ByHand),
     /// Remove a schedule with its history. Stop its hosts first: one that still runs it creates it again.
+    ///
+    /// If the record was ahead of its clock, such a host starts a new one from the present time. After the
+    /// status 69, `may_have_happened` in the output of --json says whether the schedule may have been
+    /// removed.
     #[command(after_help = exit::CHANGE_HELP)]
     Remove(Named),
 }

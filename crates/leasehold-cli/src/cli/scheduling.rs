@@ -100,6 +100,11 @@ pub struct When {
     /// Sunday is 0 or 7. L is the last day of the month, 15W the working day nearest to the 15th, FRI#2 the second Friday,
     /// and FRIL the last. If both fields of days are restricted, either is enough; with +FRI both are needed. `leasehold
     /// schedule next EXPR` shows how an expression is read.
+    ///
+    /// Three forms mean something else in other crons, and are warned of at the start. `0 2 */2 * MON` is odd
+    /// days and Mondays, while Vixie cron takes Mondays with an odd date, which is +MON here. `0 0 12 ? *
+    /// 2-6` is Tuesday to Saturday, while Quartz takes Monday to Friday. `0 2 * * * *` is hourly, while
+    /// supercronic runs it nightly.
     #[arg(long, value_name = "EXPR", required_unless_present = "every", conflicts_with = "every")]
     pub schedule: Option<String>,
 
@@ -144,6 +149,11 @@ pub struct When {
     /// If hosts define the schedule differently, the definition with the highest revision is used. If revisions are equal,
     /// the one that was started last. Hosts with another command stand by meanwhile. When all hosts of that definition are gone,
     /// the others go back to their own.
+    ///
+    /// To stand by is to run nothing. The others go back within about 20 s if the hosts of that definition
+    /// were stopped, but only after up to four hours if one was killed, or is paused for that long. To go on
+    /// sooner, restart a host with at least the revision that `status` shows. If all remaining hosts stand
+    /// by, the schedule becomes overdue, and they run --on-failure.
     #[arg(long, value_name = "N", default_value_t = 0)]
     pub revision: u32,
 }

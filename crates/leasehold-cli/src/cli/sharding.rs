@@ -22,6 +22,8 @@ pub struct Sharding {
     pub shards: Option<u32>,
 
     /// This replica's share of the shards, relative to the others, 0 to 65535. With 0 it takes none.
+    ///
+    /// The weight cannot be changed while the process runs. To move its shards away, stop it with TERM.
     #[arg(long, value_name = "N", default_value_t = 1, requires = "shards", allow_negative_numbers = true)]
     pub weight: u16,
 
@@ -33,6 +35,16 @@ pub struct Sharding {
     ///
     /// Each command writes a number, such as its records per second, to the file in LEASEHOLD_LOAD_OUT, whenever it likes. The last
     /// line counts. Loads are averaged over five minutes, and first appear in `status` about a minute after the command's start.
+    ///
+    /// The command may overwrite the file, or append whole lines. Every 2 s, leasehold reads its last 4 KiB,
+    /// and takes the first word of the last line. A line without a newline counts only if it is the only one.
+    /// A health check cannot report a load.
+    ///
+    /// `12.5`, `1.25e1`, `12,5`, `"12.5"`, `12.5%` and `12.5 records/s` all mean 12.5. A missing or empty
+    /// file leaves the load as it was. So do `-1`, `NaN`, `1.5k`, `1,234`, `1 234`, UTF-16 and an unreadable
+    /// file, with one warning in each term. With `1.2 MB/s`, `1.2 k`, or a Unix time before the load, the
+    /// first number counts as it is, also with a warning. After a wrong load is corrected, it still counts
+    /// for five minutes, and for longer if its shard moves meanwhile.
     #[arg(long, requires = "shards")]
     pub balance_by_load: bool,
 

@@ -19,6 +19,9 @@ pub struct Sharing {
     ///
     /// The command runs only while all are held, and one --wait covers them all. Such runs never deadlock with each other, in
     /// whatever order they give the names. Only the first lease has files for notes.
+    ///
+    /// A note passes state to the next holder. If the first lease is shared, there are no such files. The
+    /// notes of the other exclusive leases are discarded when the command starts.
     #[arg(long, value_name = "NAME", conflicts_with = "limit", value_parser = |name: &str| LeaseName::new(name))]
     pub and: Vec<LeaseName>,
 

@@ -35,6 +35,16 @@ pub enum Verb {
     ///
     /// leasehold cannot end processes that leave the group: a daemon, `setsid`, `docker run -d`, `systemctl start`. They
     /// keep running without the lease, so run them in the foreground.
+    ///
+    /// If a leasehold within the command asks for a lease, or a lock of `fence check`, that a command above
+    /// it holds, it exits with 75 and does not wait for itself. Otherwise it replaces the variables below for
+    /// its own command.
+    ///
+    /// The files for notes, which pass state to the next holder, are in a directory in TMPDIR. It is locked
+    /// against clean-up jobs, and is removed afterwards, even if leasehold is killed.
+    ///
+    /// `run` and `slot` print the dangers that `doctor` would report, but not its other findings. `run --try`
+    /// prints none, unless you pass --log info.
     #[command(after_help = exit::RUN_HELP)]
     #[command(after_long_help = format!("{ENV_HELP}\n{RUN_ENV_HELP}\n\n{}", exit::RUN_HELP))]
     Run(Run),
@@ -44,6 +54,8 @@ pub enum Verb {
     /// `--drain`, the command may take longer. Other signals go to the command's process group. When the command exits,
     /// leasehold releases the lease and competes for it again, after a pause that grows if this happens often. leasehold
     /// cannot end processes that leave the group (a daemon, `docker run -d`).
+    ///
+    /// A replica that is waiting for the lease ignores HUP.
     #[command(after_help = exit::ELECT_HELP, after_long_help = long_help(exit::ELECT_HELP))]
     Elect(Elect),
     /// Run a command on a schedule, on one of several hosts each time, until a signal ends it.
@@ -52,6 +64,8 @@ pub enum Verb {
     /// `leasehold cron backup --schedule '0 2 * * *' --tz Europe/Berlin -- backup.sh`. One of them runs each slot. TERM and
     /// INT end a running command (TERM, the grace, KILL), and another host runs its slot unless it exits with 0; with
     /// `--drain` they let it finish. Other signals go to the command. Processes that it leaves in the background are ended.
+    ///
+    /// A slot is one time at which the command is due.
     #[command(after_help = exit::CRON_HELP, after_long_help = long_help_for_slots(exit::CRON_HELP))]
     Cron(Box<Cron>),
     /// Run all jobs of a crontab, each on one of several hosts each time, until a signal ends it.
@@ -59,6 +73,19 @@ pub enum Verb {
     /// Keep it running on all hosts, with the same file. A comment such as `# leasehold: backup --missed catch-up` names the
     /// job below it, and gives it options of `cron`. HUP or USR2 reads the files again. If anything in them is refused,
     /// nothing changes, and the metric `leasehold_crontab_reload_failed` and `/healthz` say so.
+    ///
+    /// A reload is refused if a line is bad, or if the store does not support an option. A crontab that came
+    /// through a pipe cannot be reloaded. A reload retires the schedule of a line that is gone, so that the
+    /// runs in between are not made up for if the line comes back. If the line was removed without a reload,
+    /// its latest missed run starts as soon as it is back. A comment `# leasehold: …` above a job that is
+    /// commented out is ignored.
+    ///
+    /// Jobs that are due together start one after another, so that leases are still renewed in time. A start
+    /// that hangs delays the next by one second. leasehold raises its own limit of file descriptors to the
+    /// hard limit, and jobs keep the original limit.
+    ///
+    /// When leasehold stops a job such as `a; b`, only the running command gets TERM. If `a` then exits with
+    /// 0, `b` still starts, and has the rest of the grace. If `a` fails, the run stays due.
     #[command(after_help = exit::DEFAULT_HELP)]
     #[command(after_long_help = long_help_for_crontab())]
     Crontab(Crontab),
@@ -78,6 +105,32 @@ pub enum Verb {
     #[command(after_help = exit::CHANGE_HELP)]
     Resume(Resume),
     /// Show leases with their holders, groups of shards, semaphores, and schedules.
+    ///
+    /// FENCE is the fencing token. BEFORE says how the previous term ended, and gives its token: released,
+    /// handed-off, expired, crashed or forced, or none if the store knows of no earlier term.
+    ///
+    /// A lease that readers hold has the state `shared`, and lists their replicas, with "and more" if not all
+    /// are recorded. A reader that has crashed stays in the list until the term ends. One that has not
+    /// written within its ttl is marked `(overdue)`. That is only a guess, because clocks differ, and a
+    /// renewal beside busy readers need not write. A waiting reader is marked `(shared)`. With --json, the
+    /// `state` is `held`, the `replica` is `(shared)`, and `shared` has the recorded readers as `seats`, with
+    /// `more` and perhaps `overdue`. A waiting reader has `"shared":true`.
+    ///
+    /// `status GROUP/shard/7` shows one shard. A partition counts as vacant only if its last term failed or
+    /// was lost, because the store does not know the set of partitions. If a member balances by load, the
+    /// column LOAD has each member's load, and a shard's load is in brackets behind it. Lines below the table
+    /// name the members that lack --balance-by-load, and the shards that are paused after crashes. A new
+    /// replica of a service that no other has reached yet is `joining`.
+    ///
+    /// With --json, a group is one object with `group`, `count`, `vacant` and `replicas`, each of which has
+    /// `replica`, `state`, `weight` and `shards`. Without a name, each shard also has its own line as a
+    /// lease. Where they apply, a member has `load` or `"balance_by_load":false`, `loads` has the load of
+    /// each shard, and `paused` lists `shard`, `crashes` and the pause's whole length `pause_ms`. A joining
+    /// replica has the state `quarantined` and `"joining":true`.
+    ///
+    /// A large store is printed in pages of about 1,000 names. After the first page, a column may widen, and
+    /// the order is not strictly by name. If a page cannot be read, the status is 69. With a name, the whole
+    /// store is listed only for a group of partitions, or one with shards that were never led.
     #[command(after_help = exit::DEFAULT_HELP)]
     Status(List),
     /// Print one line for each event, including vacancies, until interrupted.
@@ -87,6 +140,28 @@ pub enum Verb {
     ///
     /// It shows the leases, groups and schedules of the store, and the entities of the database. Either may be left out. It
     /// changes and creates nothing: for a repair, it shows the command to copy.
+    ///
+    /// Long lists are cut, and keep what needs attention first. A page shows up to 200 leases, 200 schedules,
+    /// 50 kinds, 100 keys, 50 turns of a history, 200 rows of shards, and 20 each of causes, stuck keys, dead
+    /// letters, messages, tasks and timers. Causes are counted from 10,000 rows of each sort of work. A state
+    /// is cut at 32 KiB, and a message or an error at 1,000 bytes. The overview draws up to 12 groups as
+    /// grids, and no further one after 4,096 shards. It stops reading after a few thousand leases. While it
+    /// is open, the groups of a larger store are searched for in the background, at most every five minutes.
+    ///
+    /// A shared lease lists the replicas that have joined its term, even if they have died since. A replica
+    /// that has crashed stays in the legend of a grid until its membership expires. A grid has no outlines on
+    /// a store that cannot tell since when a lease is held, such as etcd. A command to copy includes the URL
+    /// only for a SQLite file.
+    ///
+    /// Updates wait while the tab is hidden, while text is selected, and after you press Pause. If the store
+    /// or the database fails, or does not respond within --timeout, its parts of the page say "Unavailable",
+    /// and the HTTP status is 503. A missing SQLite file counts as such a failure. One request to them may
+    /// take at most 60 s, or the URL's response_timeout. If the console itself does not respond, the page
+    /// turns grey.
+    ///
+    /// The header Host must be localhost or a loopback address, so that another web site cannot read the
+    /// console through your browser. A standby server of PostgreSQL is refused, because it may be behind, and
+    /// would show a holder that uses --crash-witness as crashed.
     #[command(after_help = super::ui::EXIT_STATUS_HELP)]
     Ui(Ui),
     /// Ask the leader to hand over to another replica, and print each step.
@@ -94,9 +169,17 @@ pub enum Verb {
     /// For leases of `elect`, and of services that use the library. The leader chooses a candidate, which gets ready. Then
     /// the leader's command is asked to end (TERM). When it has ended, the candidate gets the lease, with the note that the
     /// command left. To end a term by force, use `release`.
+    ///
+    /// A lease that readers share cannot be handed over, and gives the status 78. Stop the readers instead.
+    ///
+    /// Without --within, this command waits 75 times as long as a request to the store takes, and at least 30
+    /// s. It prints only the steps that arrive in that time. After the status 69, `may_have_happened` in the
+    /// output of --json says whether the request may still have arrived.
     #[command(after_help = exit::HANDOFF_HELP)]
     Handoff(Handoff),
-    /// End the current claim by force, or those of all sharers. The next term is told about it.
+    /// Take a lease from its holder by force. The next holder is told about it.
+    ///
+    /// If readers share the lease, all of them lose it, and each notices at its next renewal.
     #[command(after_help = exit::CHANGE_HELP)]
     Release(Release),
     /// Remove leases that were not used for long, and print their names.
@@ -104,6 +187,16 @@ pub enum Verb {
     /// Use it if lease names are created without end, such as one for each order. With --unused-for alone, a removed name
     /// may be used again: its fencing tokens are still higher than before, and its fence marks stay. SQLite and etcd take only
     /// --retired.
+    ///
+    /// Elsewhere you can combine --retired with --unused-for. --retired keeps a group that has members.
+    /// Afterwards, the store rejects all tokens of a removed name, until that name is used again.
+    ///
+    /// Each name that is printed has been removed. Preview with --dry-run, and not with `| head`, because the
+    /// command goes on when its output is closed. If it is interrupted, or exits with 69, run it again even
+    /// if `status` shows nothing, because the highest tokens that `fence check` has seen are removed last.
+    ///
+    /// The lock GROUP/layout of a group may be removed too. That is harmless, because the number of shards is
+    /// stored under another name.
     #[command(after_help = exit::CHANGE_HELP)]
     Prune(Prune),
     /// Check a fencing token before a script writes, or raise the tokens of a lease.
@@ -112,11 +205,23 @@ pub enum Verb {
     /// Show entities and their histories, find and repair stuck work, send messages, erase entities, and reset checkpoints.
     ///
     /// These commands work on the database, whether or not replicas run. None of them creates or upgrades its tables.
+    ///
+    /// Remarks go to standard error, such as that a list is cut, or the progress of a long repair. Plain
+    /// output quotes a key that has control characters. With --json, stored text that is not JSON appears in
+    /// the field `damaged`, and after the status 69, `may_have_happened` says whether a change may have been
+    /// made.
+    ///
+    /// If one of several ids is unknown, a repair still acts on the others, and exits with 64. A --group that
+    /// has no work gives 64 too, except with `retry`, because the `revive` before it may have left nothing of
+    /// the group. If work is set aside or dropped during its turn, the calls behind that turn are retried.
     #[command(after_help = super::entity::EXIT_STATUS_HELP)]
     Entity(Entity),
     /// Measure round trips, clock and runtime lag, report server settings that endanger leases, and recommend a ttl.
     ///
     /// With --database, it also checks, migrates or prints the tables of entities; without a store, only those.
+    ///
+    /// In that database, it reports work that has waited for ten minutes, a policy that hides rows, and a
+    /// snapshot of PostgreSQL that is at least 5,000 transactions old.
     #[command(after_help = exit::DEFAULT_HELP)]
     Doctor(Doctor),
     /// Print completions for a shell.
@@ -388,12 +493,25 @@ pub enum Fence {
     /// With a command, other writers are kept out while it runs. The sharers of one term pass together.
     ///
     /// The resource itself does not check the token. A command that is paused after the check can still write late.
+    ///
+    /// While the command runs, leasehold holds a lock on the resource, the gate, and checks it every 2 s. It
+    /// ends the command if the store has lost that lock, or has not responded for 8 s, or longer on a slow
+    /// store.
     #[command(after_help = exit::FENCE_CHECK_HELP)]
     Check(FenceCheck),
     /// Make all later tokens of a lease higher than TOKEN, as after a move to another store.
     ///
     /// A free lease keeps its note, and the record of how its last term ended. A token is never lowered, so you can repeat
     /// the command, but cannot undo it. A jump of 2^43 or more is refused. A missing SQLite file is created.
+    ///
+    /// Run the command as the user of your service, so that the service can use such a file. A refused jump
+    /// gives the status 64, because such a token is mistyped or corrupt. A reservation for a successor stays.
+    /// If the lease is held under a lower token, the status is 75 unless you add --force, because a term
+    /// cannot change its token.
+    ///
+    /// Without --shards, the name of a group or a semaphore stands for those of its leases that the store
+    /// knows. Raise a partition or a place that was never held in this store by its full name, such as
+    /// feeds/partition/eu.
     #[command(after_help = exit::FENCE_RAISE_HELP)]
     Raise(FenceRaise),
 }

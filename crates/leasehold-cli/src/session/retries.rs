@@ -1,4 +1,8 @@
 //! Decides whether a store that did not open is tried again, and when.
+//!
+//! For 10 s after a server was unreachable, a refused login is tried again, because the server may not have
+//! loaded its users yet. If the server breaks off the connection, that is reported and tried again, although
+//! a wrong TLS setting can be the cause.
 
 use leasehold::store::{StoreErrorKind, backoff::Backoff, driver::link::backoff};
 use std::{array, time::Duration};

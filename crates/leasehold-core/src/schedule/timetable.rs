@@ -153,6 +153,10 @@ impl Timetable {
     /// Returns a hint if another cron implementation reads the expression differently: what it means here,
     /// and how to write the other meaning. A stored timetable has lost its original spelling, so it reports
     /// only ambiguities of the two day fields.
+    ///
+    /// For example, `0 2 */2 * MON` means odd days and Mondays here, but Mondays with an odd date in Vixie
+    /// cron. `0 0 12 ? * 2-6` means Tuesday to Saturday here, but Monday to Friday in Quartz. `0 2 * * * *`
+    /// is hourly here, but nightly in supercronic.
     #[must_use]
     pub const fn ambiguity(&self) -> Option<&'static str> {
         self.ambiguity

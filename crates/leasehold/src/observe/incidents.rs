@@ -8,6 +8,10 @@
 //! This module also warns when an election takes a lease over after a crash or a store outage. Those warnings
 //! are limited to one per period for each crashed replica, and one for outages. Other warnings about a lease
 //! outside of any group are not deduplicated.
+//!
+//! A group counts up to 32 causes of each warning separately. It logs the moves of its shards in one line,
+//! with `gained`, `given_up` and `leading`, when they pause for a second, and at least every 30 s.
+//! `RUST_LOG=info,leasehold=debug` shows each repeated warning too.
 
 use super::{cause::error_pattern, subscriber::catch_subscriber_panic};
 use leasehold_core::{

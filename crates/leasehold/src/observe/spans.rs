@@ -7,6 +7,24 @@
 //! A *term* is one uninterrupted holding of a lease. A *hold* takes a lease for one job, whereas an
 //! *election* campaigns again after each term. A *handoff* is a planned change of leader. Parameters named
 //! `acquired_in` are the trace in which the term's lease was acquired.
+//!
+//! # What is an error
+//! `observe/failure.rs` and `holding/holder/spans.rs` decide which outcomes are errors. If the store does not
+//! confirm a release in time, the release is repeated in the background, outside of the span `lease.release`.
+//!
+//! # How a trace reaches another process
+//! Requests, releases, messages and the record of a lease contain a `TraceContext`, which is a W3C
+//! `traceparent` or nothing. The library fills it through the `Propagator` that the exporter gives to the
+//! node. Without one, it stays empty. Values from a store are not trusted, so everything except a valid
+//! `traceparent` of version 00 is dropped. Calls and handoff messages also carry the `tracestate`, up to 32
+//! entries and 512 bytes. Whole entries beyond that are dropped.
+//!
+//! # Spans around the user's code
+//! ractor puts the current span into each message, and a span keeps its local parent open. A message that
+//! waits in a mailbox could therefore keep a span from ending. So a span in which the user's code runs is an
+//! `OwnedSpan`, which `Propagator::end` ends whatever still refers to it. It has no local parent if its
+//! context was sent. Work that has no end, such as a running worker, runs in `Propagator::linked_to` instead,
+//! and `leasehold-otel` then adds the link to each span that begins without a parent.
 
 use super::{
     failure::{Failure, WorkerEnd, truncate},

@@ -104,12 +104,23 @@ impl<P: Promise> ScheduleBuilder<P> {
 
     /// Sets what happens to slots that no replica could run when they were due. Default: the latest of them
     /// is run.
+    ///
+    /// With [`Missed::CatchUp`], slots that fall due during the catch-up are caught up too, unless a run
+    /// takes longer than the interval.
     pub const fn missed(mut self, missed: Missed) -> Self {
         self.missed = missed;
         self
     }
 
     /// Sets what happens to slots that fall due while another slot is being run. Default: they are skipped.
+    ///
+    /// With [`Overlap::Queue`], queued slots keep waiting during retries, and during an outage of up to five
+    /// minutes. After a longer outage, they count as [missed](Self::missed).
+    ///
+    /// With [`Overlap::Allow`], concurrent runs hold the leases `NAME`, `NAME~1` and so on. Each of those has
+    /// its own fencing tokens and its own handoff state, so a resource that is bound to one lease, such as
+    /// that of `Node::fenced`, needs `Skip` or `Queue`. [`Run::since`] is then the last slot that has
+    /// succeeded or is still unfinished.
     pub const fn overlap(mut self, overlap: Overlap) -> Self {
         self.overlap = overlap;
         self
@@ -138,6 +149,16 @@ impl<P: Promise> ScheduleBuilder<P> {
     ///   10 s. For example, a canary that is killed after 60 s counts as alive for at most 130 s more.
     /// * These times apply only if the departed replicas ran a release newer than 0.1.0, and left less than
     ///   22 hours ago.
+    ///
+    /// A replica that is paused for that whole time counts as killed. To put its definition in force again,
+    /// restart it, or raise its revision. After a restore of the store, the running replicas put their
+    /// definition in force again.
+    ///
+    /// # Slots of the old timetable
+    /// After a change of the timetable, up to 16 slots that were due under the old one may still run,
+    /// depending on the new rule for [missed](Self::missed) slots. But if the job version has changed within
+    /// the last day, those slots and their retries are given up as missed, unless the new timetable has them
+    /// too.
     pub const fn revision(mut self, revision: u32) -> Self {
         self.revision = revision;
         self
@@ -159,6 +180,8 @@ impl<P: Promise> ScheduleBuilder<P> {
     /// after the schedule becomes overdue.
     ///
     /// The store keeps a non-cryptographic hash of `version`.
+    ///
+    /// A replica with a job version treats the job of a replica without one as different.
     pub fn job_version(mut self, version: impl AsRef<str>) -> Self {
         self.job_version = Some(hash(version.as_ref()));
         self
@@ -216,6 +239,9 @@ impl<P: Promise> ScheduleBuilder<P> {
 
     /// Lets only the leader of this election run slots. If a slot falls due while there is no leader, the
     /// next leader runs it. Default: any replica runs slots.
+    ///
+    /// The leader also runs all retries, and failed jobs do not end its term. So if only the leader cannot
+    /// reach your database, no run succeeds until another replica leads.
     pub fn led_by(mut self, election: &Election) -> Self {
         self.led_by = Some(election.position());
         self

@@ -117,6 +117,10 @@ impl Promise for AtLeastOnce {
 /// An existing mark does not fail a [backfill](super::Schedule::backfill). If a backfill covers slots that
 /// the schedule has not caught up on yet, regular runs also accept existing marks, up to the last backfilled
 /// slot.
+///
+/// Only a slot's first attempt can notice the mark of another environment, because a retry takes any mark for
+/// its own. If you have run the job by hand since the previous slot, the window of the backfill includes the
+/// time of that run.
 #[derive(Debug, Clone, Copy)]
 pub struct ExactlyOnce {
     attempts: u32,
