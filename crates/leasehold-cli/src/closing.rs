@@ -3,9 +3,6 @@
 //! The shutdown releases leases that an unanswered request may have acquired, and repeats unconfirmed
 //! releases. That is worth a few seconds, because other replicas would otherwise wait for up to a ttl. It is
 //! cut short if the store does not answer at all.
-//!
-//! After a signal, the CLI allows six more round trips for its releases, and says so if the store has not
-//! confirmed them.
 
 use leasehold::{LeaseName, Node, SharedStore, store::Retry};
 use std::time::Duration;
