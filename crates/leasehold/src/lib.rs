@@ -37,7 +37,7 @@
 //!
 //! # API overview
 //! Start with a [`Node`], which connects one replica to a *store*, the server or file that keeps the leases.
-//! The documentation of [`connect`] lists the supported store addresses.
+//! The documentation of [`connect`] lists the supported URLs.
 //!
 //! | to | use |
 //! |---|---|
@@ -52,7 +52,7 @@
 //! | spread work over the replicas | [`shards`] |
 //! | call the leader, or the owner of a key, from any replica | the crate [`leasehold-service`] |
 //! | keep a durable state for each key, or a worker's checkpoint | the crate [`leasehold-entity`] |
-//! | run a job once in each slot of a timetable | [`schedule`] |
+//! | run a job once at each scheduled time | [`schedule`] |
 //! | hand leadership over gracefully, or stop on a signal | [`handoff`], [`shutdown`] |
 //! | follow events and measurements | [`observe`], and the crate [`leasehold-otel`] |
 //! | work under the lock of a PostgreSQL session | `session_lock`, with the feature `postgres` |

@@ -7,7 +7,7 @@ use crate::{Fence, LeaseName, Moment, NotHolder, Stale, StoreError, machines::ha
 use std::sync::Arc;
 
 /// The status of a term: held, at risk, being handed over, or lost. A holder's observers see an ordered
-/// stream of these.
+/// stream of these. That stream can be late, so only `Term::check` decides whether you may write.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Standing {
     /// The lease is held. Without a renewal, it can be trusted until `until`.

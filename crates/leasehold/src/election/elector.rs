@@ -74,12 +74,16 @@ pub struct LeaderElector {
 /// In a handoff or a stop, [`Term::quiescing`] resolves, and no further guard is given out. The release waits
 /// for the open guards. If one is still held at the deadline, a warning is logged, and:
 ///
-/// * A handoff is aborted with [`Kept::GuardHeld`](crate::handoff::Kept::GuardHeld). The term continues.
+/// * A handoff is aborted with [`Kept::GuardHeld`](crate::handoff::Kept::GuardHeld). The term continues,
+///   and guards are given out again. If [`prefer`](ElectionBuilder::prefer) or a failed health check has
+///   asked for the handoff, it asks again later.
 /// * After [`step_down`](Election::step_down), the term continues until the first moment without a guard.
 ///   The request is repeated after each further minute.
 /// * After a stop or a drop of the elector, checks fail, and the lease is released with the last guard. The
 ///   same happens as soon as a failed task, actor or opened resource ends the term.
 /// * In a shutdown of the node, checks fail, and the lease expires once the node has ended.
+/// * If the request came from [`grace`](ElectionBuilder::grace), and renewals succeed again, the term
+///   continues.
 ///
 /// After a loss, checks fail, and `quiescing` resolves too. The replica campaigns again even if you keep the
 /// guard, so the old round can overlap the next term of any replica.

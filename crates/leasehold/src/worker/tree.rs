@@ -60,6 +60,29 @@ use tokio::{runtime::Handle, task::JoinHandle};
 /// `interrupted`. A scheduled run is already recorded as done at that point, so a job should wait for its
 /// actors before it returns.
 ///
+/// # If a linked child ends
+/// By default, ractor stops an actor when one of its linked children ends. If a worker stops in this way, the
+/// next term learns how the child has ended, from [`Predecessor::work`](crate::Predecessor::work):
+///
+/// | the child | if the worker was not asked to stop | if it was asked |
+/// |---|---|---|
+/// | fails or panics | `Failed`, and the log has the child's error | `Failed` |
+/// | is killed | `Failed` | `Killed` |
+/// | stops with a reason, or drains | `Finished` | `Finished` |
+/// | stops without a reason | `Failed` | `Finished`, or `Unknown` if it had children |
+///
+/// A stop without a reason counts as a failure, because a child whose own child has failed stops in the same
+/// way. So give a reason to `stop` and to `stop_children`, or call [`Term::work_ended`].
+///
+/// The table also applies if your own `handle_supervisor_evt` stops or drains the worker, unless the worker
+/// handles another message first. If the request to stop arrives just while the worker handles the end of a
+/// child, the result can be `Unknown`. A worker that is already stopping gets no events of its children, so a
+/// failure in a child's `post_stop` does not count.
+///
+/// An actor from [`Term::spawn_actor`] or [`Term::spawn_child`] likewise fails, or counts as killed, with its
+/// linked child. In a worker's handler, do not wait for a child, because one stuck child would then stall all
+/// others.
+///
 /// # What can outlive the term
 /// The term scans the tree for descendants once a second, and again just before it ends them. The periodic
 /// scans are less frequent if the node has more than 20,000 descendants in total.
