@@ -110,6 +110,13 @@ impl Node {
     /// A lease is still lost if its worker blocks for a ttl, or if the workers' runtime runs no new task for
     /// a ttl.
     ///
+    /// Dozens of linked actors with full mailboxes and 5 ms for each message can cause the latter. Let such
+    /// actors call `tokio::task::yield_now` after each message.
+    ///
+    /// Without this thread, leasehold protects renewals by making the actors of a term yield between
+    /// messages, and by briefly pausing a worker that keeps blocking its thread. Such a worker can lose up to
+    /// a tenth of its time. Linked children and your other tasks are not made to yield.
+    ///
     /// All nodes that a process creates with this function share one thread, which also runs their observers
     /// and meters. The thread lives until the process exits, and is not affected by pausing tokio's clock.
     ///
@@ -292,7 +299,34 @@ impl Node {
     /// **Time.** A quarter of `within`, but at most 2 s, is reserved for joining the workers and releasing
     /// their leases. The search for a successor may take up to half of the rest. For example, with 10 s, 2 s
     /// are reserved and the search takes up to 4 s, which leaves a worker between 4 and 8 s to finish.
-    /// [Stopping](https://docs.rs/crate/leasehold/latest/source/docs/stopping.md) has the whole timeline.
+    /// [Handoff and shutdown](https://docs.rs/crate/leasehold/latest/source/docs/guide/stopping.md) helps to
+    /// choose `within`.
+    ///
+    /// These are the latest times in a shutdown of 20 s. Each step begins as soon as the one before it is
+    /// done. The times from second 3 to second 18 scale with the time that is not reserved.
+    ///
+    /// | second | what happens |
+    /// |---|---|
+    /// | 0 | Each leader asks its first candidate to warm up, while its worker continues. A group begins to hand over 32 shards. Code that runs under a lock, and belongs to no elected worker, is asked to stop. |
+    /// | 2 | If the first candidate has not responded, the next is asked. If it declines, the next is asked at once. |
+    /// | 3 | If it is still warming up, the next is asked as well, and others at seconds 5 and 7. The first that is ready takes over. A group has begun to hand over all its shards. |
+    /// | 9 | Workers are asked to stop, even if no candidate is ready. A service accepts no more calls. |
+    /// | 16.2 | All new locks are refused, even to work that has already begun. |
+    /// | 18 | Workers that have not returned are dropped, and their leases are released. |
+    /// | 20 | Whatever is left is killed, and its leases expire. |
+    ///
+    /// The warm-ups of a group often read from one source, and would slow each other down. So a group without
+    /// `keep_warm` asks a second candidate for only one shard, and for more only once that has proved
+    /// quicker. If such a group has a warm-up, and a member is in quarantine, it first waits up to 1 s for
+    /// that member to accept shards again.
+    ///
+    /// **A slow store.** If a renewal is overdue, the search ends early, so that the worker can finish before
+    /// its lease is lost. With the default ttl, that leaves the worker 3.1 s. If a renewal takes 1 s or more,
+    /// a leader does not search for a successor at all, unless it has time for ten renewals.
+    ///
+    /// **Overlapping stops.** If an election or a group is also stopped in another way, the earlier deadlines
+    /// count. The exception is the default of 5 s for a dropped handle or a supervisor, which never shortens
+    /// a shutdown that has begun.
     ///
     /// **Holds.** A *hold* is one use of a [`Lease`](crate::Lease). If your request handlers use holds, let
     /// your server finish draining before you call this method. The work of a hold is asked to stop at once,

@@ -13,6 +13,7 @@ pub enum Stopped {
     /// The store confirmed every release, but work was cut short. Either a worker did not finish in time and
     /// was dropped, which the next holder [can see](crate::Predecessor::work), or a service left calls
     /// unanswered, or a [`LeaderGuard`](crate::LeaderGuard) was dropped only after its checks had begun to fail.
+    /// A shutdown also reports this if you drop a running `hold` during it, as `select!` may do.
     Interrupted,
     /// The store did not confirm every release in time. Leases that it did not release expire within their
     /// ttl. If only an election was stopped, its node keeps retrying the release until then.

@@ -264,17 +264,31 @@ impl Election {
     /// # Steps and time limits
     /// This replica asks the candidate to warm up, asks its own worker to stop, and waits until the worker
     /// has ended. Then it releases the lease in favour of the candidate, and waits until the candidate's
-    /// worker has started. [`docs/handoff.md`](https://docs.rs/crate/leasehold/latest/source/docs/handoff.md)
-    /// describes the protocol.
+    /// worker has started. A future counts as started at once, and an actor after its `post_start`.
+    /// [Handoff and shutdown](https://docs.rs/crate/leasehold/latest/source/docs/guide/stopping.md) has a
+    /// diagram.
     ///
-    /// * `within` covers the search for a successor and the stop of this replica's worker.
+    /// * `within` covers the search for a successor and the stop of this replica's worker. The search takes
+    ///   at most half of it, and the worker is dropped if it has not finished in the rest.
+    /// * The next candidate is asked at once if one declines. It is also asked if one has not responded for
+    ///   2 s, or has been warming up for 30 s or for a third of the remaining search. The first candidate
+    ///   that is ready takes over.
+    /// * The release reserves the lease for the successor for 2 s. After that, any candidate may acquire it.
     /// * Each later step has its own timeout of a few seconds. The successor's worker may also use the rest
-    ///   of `within` to start.
+    ///   of `within` to start. If it needs longer, its start is
+    ///   [unconfirmed](crate::handoff::Handover::is_start_unconfirmed).
     /// * If no candidate is ready in time, this replica continues to lead.
     /// * Once the worker has been asked to stop, a failed handoff ends the term too, with one exception: the
     ///   term can continue if the successor withdraws before the worker has ended.
     /// * If a [`LeaderGuard`](crate::LeaderGuard) is still held after `within`, the handoff is aborted with
     ///   [`Kept::GuardHeld`](crate::handoff::Kept::GuardHeld), and this replica continues to lead.
+    ///
+    /// On a slow store, the two limits of 2 s grow with the duration of the last renewal. A candidate has
+    /// twelve times that duration to respond, and its reservation lasts six times that duration, but at most
+    /// the ttl.
+    ///
+    /// While this replica cannot reach the worker's database, the worker gets at most 5 s to finish, because
+    /// it is probably waiting for that database.
     ///
     /// If you drop the future, the handoff continues.
     ///

@@ -8,6 +8,11 @@
 //! ([`Otherwise::Leave`]) ends the term anyway. A *departure* is a handoff of the second kind in which a
 //! stopping leader accepts any candidate, and asks again if necessary. The *roster* is the store's list of
 //! candidates, in order of rank.
+//!
+//! A turn lasts at least the `answer` timeout, or a third of the whole search if that is less. If several
+//! candidates are still warming up when an election's departure runs out of time, the one that was asked last
+//! gets the lease, because the first may hang. A shard goes to the member that was asked first, unless that
+//! one seems to hang.
 
 use super::{
     Action, Transition,
