@@ -2,7 +2,7 @@
 # First make its image with service.Dockerfile, and write the image's name below. Then make the certificates as
 # docs/guide/running.md says, with `shop` in place of `orders`, and run this in a namespace that is there:
 #   kubectl create secret generic shop-tls -n NAMESPACE --from-file=tls
-#   kubectl create secret generic shop-database -n NAMESPACE --from-file=url=FILE_WITH_THE_POSTGRES_ADDRESS
+#   kubectl create secret generic shop-database -n NAMESPACE --from-file=url=FILE_WITH_THE_POSTGRES_URL
 #   kubectl apply -n NAMESPACE -f service.yaml
 apiVersion: apps/v1
 kind: Deployment
@@ -10,7 +10,7 @@ metadata:
   name: shop
 spec:
   replicas: 3
-  # With `keep_warm`, a new pod is ready only when it has loaded its copies, after ten minutes at the latest. The default of 600
+  # With `keep_warm`, a new pod is ready only when it has preloaded its state, after ten minutes at the latest. The default of 600
   # would mark such a rollout as failed.
   progressDeadlineSeconds: 900
   strategy:
@@ -63,6 +63,8 @@ spec:
         - { name: LEASEHOLD_TLS_CERT, value: /tls/tls.crt }
         - { name: LEASEHOLD_TLS_KEY, value: /tls/tls.key }
         - { name: LEASEHOLD_TLS_NAME, value: shop.internal }
+        # With `keep_warm`, allow the time of three loads, and raise `terminationGracePeriodSeconds` by as much. An autoscaler ignores
+        # the disruption budget below, and can stop a shard's holder together with its standby.
         - { name: LEASEHOLD_STOP_WITHIN, value: 20s }
         - { name: OTEL_METRICS_EXPORTER, value: prometheus }
         - { name: OTEL_EXPORTER_PROMETHEUS_HOST, value: 0.0.0.0 }

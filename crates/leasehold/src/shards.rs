@@ -73,12 +73,30 @@
 //! | three holders of a shard die in a row | with [`pause_after_crashes`](ShardsBuilder::pause_after_crashes), the shard stays vacant | after a ttl and 15 to 30 s, doubling up to 16 minutes |
 //! | two standbys of a shard in a row are lost within two minutes each | with that setting and [`keep_warm`](ShardsBuilder::keep_warm), the members that saw it stand by cold | after 16 minutes |
 //!
+//! # Unhealthy members
+//!
+//! A member that fails a health check, for example because it cannot reach its database, offers each of its
+//! shards to the standby. After 10 s, it also asks the other members, one at a time and 2 s apart, unless the
+//! shard is suspected of crashing its holders. Each member has about 15 s to warm up, so each one that hangs
+//! delays the move by 17 s. On a store that is polled, each member adds about two polls. Four members that
+//! hang exceed the time that invariant I19 allows, and so do six that fail on a store that is polled every
+//! 5 s.
+//!
+//! * Without [`keep_warm`](ShardsBuilder::keep_warm), a warm-up that needs longer leaves the shard with the
+//!   unhealthy member. The standby is asked again every 40 s, which adds 17 s each time if it hangs.
+//! * With it, the next member is asked only after a warm-up has failed or timed out, and the standby is asked
+//!   again only after all others. When the source of the warm-ups returns after an outage, a further member
+//!   and the standby may both load the shard.
+//!
 //! # Large groups
 //!
 //! With more than 64 shards and more than four members, a replica watches only the shards that it leads,
 //! should lead or stands by for, and one of each other member. It learns of other changes within about a
 //! third of the ttl, and its count of vacant shards may be that old. While replicas of 0.1.3 are members, it
 //! also watches all of their shards.
+//!
+//! So that renewals still get through, a replica begins by requesting at most 8 shards at a time. That limit
+//! rises to 128 while the store keeps up, and falls to 2 when its responses are late.
 //!
 //! # If the store loses its data
 //!
@@ -104,6 +122,9 @@
 //! | `GROUP/database`, `GROUP/kind` | the database and the kind of the group's entities |
 //! | `GROUP/rivals`, `GROUP/successor` | the groups that are to take over its entities, or have done so |
 //! | `holdings~…`, `loads~…`, `quarantine~…`, `starts~…`, `suspects~…` | records about members and shards, under a hash or an id |
+//!
+//! `GROUP/layout` is only a lock, so `leasehold prune` may remove it. The count is stored in a name below it,
+//! which stays.
 //!
 //! A lease that is named just `GROUP` is unrelated, unless the group
 //! [replaces](ShardsBuilder::replacing_lease) it. A group's name has at most 181 bytes.

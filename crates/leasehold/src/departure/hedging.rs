@@ -8,6 +8,9 @@
 //!
 //! A group with `keep_warm` has no such limits, because a *standby*, which has warmed up in advance, is ready
 //! without a load. Its shards leave as elections do.
+//!
+//! There, the planned target gets a third of the search before the standby is asked as well. Asking the
+//! standby first would pile the shards up on the old members of a deploy, even if warm-ups are quick.
 
 use leasehold_core::{ReplicaId, sync::lock};
 use std::{

@@ -259,6 +259,9 @@ impl ElectionBuilder {
     /// * The warm-up fails or times out, or the one before it has timed out.
     /// * The term is asked to stop. An actor starts cold, whereas the future of [`lead`](Self::lead) never
     ///   runs.
+    ///
+    /// A term that has started cold after a timeout is also handed to the first candidate that becomes warm.
+    /// These handoffs have a time limit of 10 s.
     pub const fn keep_warm(mut self, enabled: bool) -> Self {
         self.keeps_warm = enabled;
         self

@@ -4,6 +4,15 @@
 //!
 //! A *standby* is a candidate that runs the user's warm-up in advance, before any leader asks it to take
 //! over.
+//!
+//! One time limit, ten minutes by default, ends a warm-up, the keeping of an unused result, the retries of a
+//! move, and the wait for a new replica's readiness. It is generous because a slow load looks like one that
+//! hangs, and a new replica has no history to learn from.
+//!
+//! A new replica is ready once it knows which shards it stands by for, and no warm-up is queued or running. A
+//! deploy waits for that, because a load may not fit into the old replica's shutdown. The number of cold
+//! standbys cannot serve as this signal: it is zero before the first plan, and never zero if a member lacks
+//! room.
 
 use crate::{context::Context, observe::measurement::Measurement};
 use leasehold_core::{LeaseName, sync::spawn_on};

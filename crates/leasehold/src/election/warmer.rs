@@ -16,6 +16,11 @@
 //!
 //! A warm-up that fails or is discarded returns to `Cold`. If the election is a *shard*, one of a *group* of
 //! elections, the group chooses the standby and sets the [`StandbyMode`].
+//!
+//! A worker waits for the running warm-up because a second load would end later. A member that is neither the
+//! target nor the standby of a shard cancels a load that it has begun for a handoff, once another member has
+//! taken over. A leader that leaves starts loads on several members in case some hang, and if they share a
+//! source, they would slow down the one that the new holder waits for.
 
 use super::{
     warm_up::{Observation, WarmUp, WarmUpObserver, WarmUpProgress},

@@ -13,6 +13,11 @@
 //!
 //! The plan stays the same while its moves are carried out, so replicas agree even if they see moves late.
 //! This module balances the number of shards, and `by_load` balances their loads.
+//!
+//! A shard's standby is the other member with the highest weighted score. Quotas would spread the standbys
+//! more evenly, but one crash would then change nearly all of them. With `keep_warm`, a member that has no
+//! room for another preloaded shard is skipped, because with few shards for each member, chance alone fills
+//! some.
 
 pub(super) mod by_load;
 #[cfg(test)]

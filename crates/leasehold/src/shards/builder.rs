@@ -282,6 +282,15 @@ impl<K: Clone + Send + Sync + 'static> ShardsBuilder<K> {
     ///
     /// At most half of the time is for the warm-up. The old worker has the rest to finish, and is then
     /// dropped. The limit also applies to the worker of a removed partition.
+    ///
+    /// Choose more than twice the duration of your warm-up:
+    ///
+    /// * Without [`keep_warm`](Self::keep_warm), a warm-up that outlasts its move is cancelled, so a slow one
+    ///   looks like one that hangs. After three of them, the member is in [quarantine](super#who-is-blamed).
+    ///   The shards of a member that crashes then go to the members that are not in quarantine, however few
+    ///   these are, or to all if there is none.
+    /// * With `keep_warm`, the warm-up continues. The move first fails with a warning, and succeeds at a
+    ///   later attempt.
     pub fn move_within(mut self, within: Duration) -> Self {
         self.untyped.move_within = within.max(MIN_MOVE_TIMEOUT);
         self
@@ -309,6 +318,14 @@ impl<K: Clone + Send + Sync + 'static> ShardsBuilder<K> {
     /// Keep this enabled on all members for as long as you may need to roll back. To roll back, stop all
     /// members. The old program acquires the lease once the last member has stopped, or a ttl later if a
     /// member has crashed.
+    ///
+    /// * While the old program holds the lease, `leasehold status` shows the members as `draining`.
+    /// * If a member crashes or stalls, only its own shards move.
+    /// * `leasehold handoff` cannot give the lease back to the old program.
+    /// * If all members lose the store for a ttl, an old program that still waits may acquire the lease. The
+    ///   shards then wait until it stops.
+    /// * Each member writes to the one record of the old lease three times in a ttl, so disable this when you
+    ///   no longer need it.
     pub const fn replacing_lease(mut self, replaces: bool) -> Self {
         self.untyped.replaces_lease = replaces;
         self
@@ -432,6 +449,43 @@ impl<K: Clone + Send + Sync + 'static> ShardsBuilder<K> {
     /// * Only warm-ups that a holder has requested for a move can put a member in quarantine. Such a warm-up
     ///   counts as [too slow](super#who-is-blamed) only once it has timed out.
     /// * With [`pause_after_crashes`](Self::pause_after_crashes), no standby begins to warm up for a suspect.
+    ///
+    /// # While members change
+    /// * The limit of twice the share uses the share rounded up, and does not count shards that are about to
+    ///   move to the member. When new members lower its share, it may keep the results of the shards for
+    ///   which they have replaced it.
+    /// * Other members stand by for the shards that exceed a member's limit. If none has room, as with very
+    ///   unequal weights, those shards have no warm standby.
+    /// * A new member that stands by for no shard still warms up for one before it is ready, so that a deploy
+    ///   leaves the others time to replace the results that they have lost. With `pause_after_crashes`, it
+    ///   does so only for a shard that it will lead. If such a group has no more shards than members, make
+    ///   the deploy wait for the time of one warm-up, as with Kubernetes' `minReadySeconds`.
+    /// * When a group starts for the first time, a member may be ready before it is the standby of any shard.
+    /// * If a member crashes during a deploy, or several stop at once, a shard can be left without a warm
+    ///   standby. A shutdown as long as three warm-ups covers the orderly cases.
+    /// * If no candidate is ready in time, a member that leaves gives the shard to the first that it has
+    ///   asked. It then waits for that member's warm-up, as long as its shutdown allows. The gap of the
+    ///   handoff includes that wait.
+    /// * Members without this setting choose other standbys. A shard may then have two standbys or none, and
+    ///   a takeover may be cold and take up to two ttls.
+    ///
+    /// # When something fails
+    /// * A member whose warm-ups hang stays the standby, so a crash of a holder then costs a whole load. The
+    ///   alert `LeaseholdCopiesMissing` reports that. After a warm-up has timed out, and until one succeeds,
+    ///   a member that leaves chooses this one only if it reports that it is ready.
+    /// * If the warm-ups of a shard's holder and of its standby both hang, no other member loads the shard.
+    ///   It stays unserved until one of the two is stopped, so give the requests of a warm-up timeouts.
+    /// * leasehold cannot see the load that a worker does itself after a cold start. That load does not delay
+    ///   readiness, and no warm standby takes over from it, so give it a timeout too.
+    /// * A member that fails a health check keeps its results for 10 minutes, and lets healthy members
+    ///   acquire shards first.
+    /// * With [`replacing_lease`](Self::replacing_lease), an outage of the store drops all results.
+    /// * With `pause_after_crashes`, a shard whose term was lost gets its next warm standby only after two
+    ///   minutes.
+    /// * A warm-up that kills its process moves on from standby to standby. With `pause_after_crashes`, the
+    ///   members that see two standbys in a row die within two minutes each suspend that warm-up for 16
+    ///   minutes. A replica that has crashed twice under one id loads nothing in advance for 10 minutes. A
+    ///   replica with a new id knows of neither, and tries again.
     pub const fn keep_warm(mut self, keeps: bool) -> Self {
         self.untyped.keeps_warm = keeps;
         self

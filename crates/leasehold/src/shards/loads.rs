@@ -9,6 +9,14 @@
 //! | `averages` | turns samples into loads that seldom change |
 //! | `published` | the stored form |
 //! | `table` | what the plan knows of the loads, and of the members' settings |
+//!
+//! Each holder samples its workers' reports every 5 s. A page has up to 22 shards, and lasts six ttls, but at
+//! least a minute. It is refreshed three times in that span. So loads outlive handoffs and crashes, but a
+//! group that stops entirely for longer begins without them.
+//!
+//! Each member reads all pages once in a ttl, and when the members change. That is about 40 KB for 4,096
+//! shards. Once those reads have failed for as long as a page lasts, the member begins no more moves for
+//! balance. After a term that has ended without a handoff, the resulting moves wait for the settle time.
 
 mod averages;
 mod published;

@@ -4,6 +4,9 @@
 //! shards may move for balance.
 //!
 //! The *roster* is the list of members in the store. An entry expires unless its member refreshes it.
+//!
+//! A replica that starts after another has crashed counts that one as a member until its entry expires. If a
+//! second replica crashes in that time, the takeover can take up to the ttl, even with fast crash detection.
 
 use crate::presence::Share;
 use leasehold_core::{AttemptId, Candidacy, ReplicaId};

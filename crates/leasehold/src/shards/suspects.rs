@@ -11,6 +11,9 @@
 //!
 //! This module runs that task. `stored` encodes the entries, `trials` decides which of them a holder stores
 //! and withdraws, and `view::pauses` decides when a member may campaign.
+//!
+//! A member runs a round once in a ttl, three times while the roster has entries, and after each lost term.
+//! Only the holders of suspects write to the roster, so a healthy group writes nothing.
 
 mod stored;
 mod trials;

@@ -12,6 +12,8 @@
 //! To balance, the busiest member that can do so gives a shard to the idlest, repeatedly. The receiver must
 //! end clearly below the level that the giver had before the move. So planning terminates, and a group whose
 //! loads stay the same stops moving shards (invariant I32).
+//!
+//! A shard that costs more than a fair share ends up alone on its member.
 
 #[cfg(test)]
 mod tests;

@@ -2,6 +2,9 @@
 //!
 //! Both make terms expire. This replica has stalled if the member that took its shards has had no expiry
 //! itself.
+//!
+//! The release of a term whose worker was killed counts like an expiry, because a stalled holder that wakes
+//! up within its margin can still release the lease.
 
 use leasehold_core::ReplicaId;
 use std::{collections::HashMap, time::Duration};

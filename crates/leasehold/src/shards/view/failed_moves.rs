@@ -3,6 +3,9 @@
 //! All members compute the same *plan*, which gives each shard a *target*: the member that should lead it.
 //! But only the holder knows that a move has failed. So it departs from the plan, and offers another shard or
 //! asks another member. The receiver does not expect that shard, so the holder *invites* it to campaign.
+//!
+//! The other members plan again when they see such a *substitute* move. The holder must do so too, or it
+//! would go on offering shards for which their former targets no longer campaign.
 
 use super::{Shard, View};
 use crate::{

@@ -10,6 +10,16 @@
 //!   replica read that member's shards.
 //! * A replica reads the shards of a member that has crashed, and those that stay vacant.
 //!
+//! A digest is a 32-bit sum over the shards. It is stored as the priority of an entry in the list
+//! `holdings~HASH`, where `HASH` is the first eight bytes of the SHA-256 of the group's name. A member
+//! publishes its digest within half a second of a change, and reads the others' together with the list of
+//! members, three times in a ttl. A wrong view only costs time, because each shard's lease still has one
+//! holder.
+//!
+//! Two costs still grow with the number of all shards: a replica lists them once when it joins, and it keeps
+//! a row for each, which it visits whenever it plans. It reads at most 1,000 shards of other members in a
+//! second.
+//!
 //! Releases up to 0.1.3 publish no digest, so all their shards are watched.
 
 use super::{DigestPhase, MAX_SMALL_GROUP_SHARDS, Shard, View};

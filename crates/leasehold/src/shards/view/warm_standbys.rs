@@ -4,6 +4,9 @@
 //! The *standby* of a shard is the member that takes it over after a crash, and normally keeps a copy. But a
 //! warm-up may itself crash the process. So warm-ups are suspended for a shard whose standbys keep dying, or
 //! which has a *strike*: a stored record that the shard may have crashed its holder.
+//!
+//! A standby warms up in advance, but the target of a move only when the holder asks it to. In a deploy, most
+//! plans are replaced before their moves begin, so loading for them would be wasted.
 
 use super::{Shard, View};
 use crate::{
