@@ -122,6 +122,10 @@ impl Replica {
     /// `from_env_with_subscriber`, or no spans are exported. If it also sets up OpenTelemetry itself, use
     /// `from_env_with_telemetry`.
     ///
+    /// A log that nobody reads does not block the replica. The latest 4 MiB are kept, and the log later says
+    /// how many lines are missing. `process::exit` and a crash lose the lines that are still queued. These
+    /// are the latest lines below the level of a warning, and lines of any level while the reader is behind.
+    ///
     /// # Errors
     /// If a variable is empty or invalid, or needs another variable that is not set; if the store cannot be
     /// opened; or if the network cannot start.
