@@ -303,6 +303,8 @@ impl<E: Entity> Turn<E> {
     /// * The message exceeds 256 KiB as JSON.
     /// * The turn creates more than 1,024 messages, timers and tasks, or they exceed 1 MiB in total.
     ///
+    /// Queued messages are counted only every 2 to 20 s, so a burst can exceed the following limits.
+    ///
     /// A receiver is full when 10,000 messages are queued for it, or 1,000,000 for its kind. A call whose
     /// handler sends to a full receiver fails with [`Overloaded`](leasehold_service::Reason::Overloaded), and
     /// has no effect.

@@ -18,6 +18,27 @@ use std::{
 /// had an effect, except for a turn that [erases](crate::Turn::erase) the key. The entry is a part of its
 /// turn's commit. Reading needs only the database, so it works even if no replica is serving the key.
 ///
+/// A call has an effect if it changes the state, or sends, sets, cancels, publishes or records something. On
+/// a replica without `keep_history`, a turn leaves no entry.
+///
+/// # In SQL
+/// The entries are the rows of `leasehold_entity.history`, or on SQLite of `leasehold_entity_history`.
+///
+/// * `kind` and `key` name the entity.
+/// * `sequence` is the position of the turn in the order of its key. A number is reused only after an
+///   erasure, or after the restore of a backup.
+/// * `committed_at` and `expires_at` follow the database's clock. On SQLite, they are milliseconds since
+///   1970. SQL still sees an expired entry for a few seconds.
+/// * `trigger` is `call`, `message`, `timer`, `result`, `alarm` or `erasure`. Skip an `erasure` and all
+///   entries before it, which are being deleted in the background.
+/// * `variant`, `sender_kind`, `sender_key` and `trace_id` have the same meaning as in [`HistoryEntry`].
+/// * `recorded` has the values of [`Turn::record`](crate::Turn::record) as a JSON array, or is NULL if there
+///   are none. PostgreSQL's JSON operators refuse a value that has a NUL in a string.
+///
+/// To make an audit trail append-only on PostgreSQL, revoke `UPDATE` and `DELETE` on this table from the
+/// replicas' role. No entry is deleted then, and the erasure of a key that has entries fails. The log and
+/// `leasehold doctor` keep warning of the missing permissions.
+///
 /// # Example
 /// ```
 /// # use leasehold_entity::prelude::*;

@@ -16,6 +16,9 @@ use std::{fmt, sync::Arc, time::Duration};
 /// it is cancelled, it runs at least once. It runs again if it fails, or if the entity moves to another
 /// replica. Two runs can overlap if a process was paused. Exactly one result takes effect.
 ///
+/// In a planned stop, a running task may use the time that the network's `drain` setting gives to open calls.
+/// If it is not done by then, it starts over at the successor.
+///
 /// # Example
 /// ```
 /// # use leasehold_entity::prelude::*;
@@ -124,7 +127,8 @@ impl<E: Entity> Run<E> {
 
     /// Chooses the pause before the next run, if this one fails, for example to honour a `Retry-After`
     /// header. The task keeps its [id](Self::id), and does not count against the limit of concurrent tasks
-    /// while it waits. The next run can be a second late. `pause` is capped at 100 years.
+    /// while it waits. The next run can be a second late. `pause` is capped at 100 years. A pause of zero
+    /// repeats the task at once.
     pub fn retry_in(&self, pause: Duration) {
         *lock(&self.context.pause) = Some(pause.min(LONGEST_DELAY));
     }
