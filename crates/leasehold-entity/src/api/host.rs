@@ -51,6 +51,38 @@ const ROSTER_TTL: Duration = Duration::from_secs(15);
 /// # Ok(())
 /// # }
 /// ```
+///
+/// # What a slow part costs the others
+/// A slow or failing key, kind, caller or replica costs the others only a bounded share. A *turn* is one run
+/// of a handler, and the turns of many keys are committed together in a *batch*.
+///
+/// * **A key whose turns hang.** A shard takes up to 1,024 unanswered calls. One key gets at most half of
+///   what the other keys leave free, and each key can always have 16.
+/// * **A key whose row is locked, rejected or damaged.** Its batch is repeated in parts until that row is
+///   isolated. If the row then fails slowly, its retries take a quarter of the time: by default, 5 s in every
+///   20.
+/// * **Alarms, messages or timers whose handlers hang.** They cost nothing until they fill half of the free
+///   [memory](Self::max_cached_bytes). Then other work of the same sort waits, and calls go on.
+/// * **A key with much work of one sort, such as messages.** A call to that key waits for one turn of that
+///   work. The key's other sorts of work wait for a quarter of a second, and for the end of the running turn.
+/// * **A key or a type of task whose tasks hang.** It takes at most half of the [capacity for
+///   tasks](Self::max_running_tasks) that the others leave free. A quarter of the capacity is kept for the
+///   first task of each key. Beyond that, the keys are served in rotation.
+/// * **A backlog of messages.** It takes every second place in a batch. A message from SQL may wait behind
+///   the backlog if its transaction sends more than eight messages, or stays open for long.
+/// * **Work that ends its process.** The first such message, timer, task or alarm costs five crashes before
+///   it becomes a dead letter, and each further one about four.
+/// * **A kind or a shard that writes much.** It gets an equal share of each batch, and the others wait for up
+///   to two batches. A batch takes about half a second more than its largest row, or two to three times as
+///   long as that row. After a quiet period, the first batch can take as long as the database's timeout. If a
+///   process has 16 MiB of uncommitted turns, new turns wait.
+/// * **A caller that has gone, or whose timeout has passed.** Its call counts as unanswered for one more
+///   second.
+/// * **Long polls.** They take at most a third of the network's `max_buffered_bytes`.
+/// * **A caller that reads no replies, or a stuck service or shard.** It takes at most half of the free part
+///   of `max_buffered_bytes`.
+/// * **A replica that cannot be called, or cannot use the database.** Only its own shards are affected, until
+///   they have moved.
 #[must_use = "nothing happens until `serve` is called"]
 pub struct Host<E: Entity> {
     storage: Storage,
@@ -211,6 +243,29 @@ impl<E: Entity> Host<E> {
     ///   rows, so use [`Storage::check`] to read them all.
     /// * The kind is new, and this group [replaces](Self::replacing), or is replaced by, a group that serves
     ///   another kind.
+    ///
+    /// # Unknown blank fields
+    /// With or without this setting, an unknown field that is empty, zero or `false` stays with the struct
+    /// that contains it. Such a row is compared with its stored form in each turn, which costs time, so
+    /// declare the field as removed if no program will use it again. Whether the field survives a turn
+    /// depends on what the handler does with its struct:
+    ///
+    /// * If the handler changes the struct in its field or under its map key, or changes just one element of
+    ///   a list, the field stays. It stays even if the handler has put another struct in that place.
+    /// * If the handler adds, removes or reorders elements of a list or set, the field stays with each
+    ///   unchanged element, unless an equal element was removed.
+    /// * If the handler edits several elements of a list, or edits some and either adds or removes others,
+    ///   the field stays if the elements keep their order, and a part such as an id tells them apart. If that
+    ///   part only numbers the positions, the field stays with the number.
+    /// * If the handler removes the struct, or moves it to another field, key or variant, the field is
+    ///   dropped. It is also dropped if the handler edits the struct while its list changes in any other way,
+    ///   as by sorting, or by an exchange of two amounts. This raises no alert.
+    ///
+    /// A field that was kept may no longer fit the newer program that knows it. It can stand beside its own
+    /// `alias`, or in another variant of an enum with `#[serde(tag)]`. That program then reads the row
+    /// without the kept fields that it cannot accept. It makes up to 64 attempts to find them, and then also
+    /// leaves out those that are still in doubt. It recognizes a kept field by a tab before the field's name
+    /// in the JSON, which a cast to `jsonb` removes.
     pub const fn strict(mut self, is_strict: bool) -> Self {
         self.is_strict = is_strict;
         self
@@ -256,6 +311,25 @@ impl<E: Entity> Host<E> {
     /// running replicas of the former one take the kind back, unless they are of release 0.1.6 or earlier.
     ///
     /// Call this once for each former group that a caller may still name.
+    ///
+    /// # Which group has the kind
+    /// The replicas of both groups check whether they can reach each other, so even a lone new replica learns
+    /// of a firewall. That check usually delays its start by about 2 s. `leasehold status` shows a replica
+    /// that is not fit as `quarantined`. A group without the kind still leads its shards, in order to
+    /// redirect callers.
+    ///
+    /// * If the new group loses its last replica, as in a rollback, an old replica takes the kind back within
+    ///   2 s, or within the ttl and 2 s after a crash. Calls wait meanwhile. An old replica that starts later
+    ///   takes the kind back too.
+    /// * If no new replica is fit, but an old one is, the old group takes the kind back about 6 s after the
+    ///   new replicas have noticed their fault. Calls can fail until then.
+    /// * If both groups are fit, or neither is, the kind stays where it is. But a new group that has lost the
+    ///   kind by a fault takes it again once it has been fit for 30 s. That time doubles with each further
+    ///   loss, up to 16 minutes. Until then, calls fail for the keys whose rows the old program cannot read.
+    /// * If both groups have a fault that appears only when a call runs, such as a missing table, the idle
+    ///   group seems fit, so the kind moves back and forth. The new group tries again within 40 s after the
+    ///   old one has stopped being fit.
+    /// * A group that loses the kind drops its running tasks within 2 s, and the other group runs them again.
     ///
     /// # Example
     /// ```

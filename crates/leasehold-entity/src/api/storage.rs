@@ -26,6 +26,30 @@ use std::{
 /// together. On PostgreSQL, it opens three connections, which are driven by the runtime that created it. They
 /// close once all clones are dropped and every term (tenure of a lease) that uses them has ended.
 ///
+/// # Faults of the database
+/// * While the server refuses new connections, the process goes on more slowly with those that are open.
+/// * If the requests of one replica fail for 5 s, or hang for about 10 s, its shards move to a replica that
+///   can use the database. If its commits wait for a synchronous standby that is gone, as on a former
+///   primary, they move after about 20 s.
+/// * If the row of a key is locked, damaged, or rejected by a constraint, its turn fails. So do the later
+///   calls of that key that have already run, unless the turn was for a message, in which case they are
+///   retried.
+/// * If the database refuses maintenance, such as the deletion of expired rows, the log warns once an hour,
+///   and all other work goes on.
+/// * With row-level security, the replicas' role needs a policy with `USING (true)`. Otherwise calls wait.
+///
+/// # Copies of the database
+/// All replicas of a group must use the same database. The check for this takes a copy on another server for
+/// the original, if the copy has the same name.
+///
+/// The database remembers the lease store with which each kind and each checkpoint was first used, and
+/// refuses replicas with another store. A copy remembers no store if it is in another file, has another name,
+/// or was restored from a dump on another server.
+///
+/// If the lease store has lost its data, the next start takes 3 s longer, and the database then recognizes
+/// the store by its URL. So it can tell two stores with the same URL apart only while the first has running
+/// replicas.
+///
 /// # Example
 /// This saves a checkpoint under a lease. To serve entities, see [`Host`](crate::Host).
 ///

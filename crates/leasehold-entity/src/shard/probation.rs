@@ -5,7 +5,7 @@
 //! `suspect` with its [crash counts](CrashCounts). Each poll of its future is a *step*. The crash count is
 //! raised before each step and lowered after it, so only a crash within the suspect's own code stays counted.
 //! A suspect with such a crash is then polled alone, with growing pauses, so that an unrelated kill is
-//! unlikely to hit one of its steps. Decision 0043 in `docs/contributing/decisions` has the reasons.
+//! unlikely to hit one of its steps. Decision 0043 in `design/` has the reasons.
 //!
 //! This module schedules the steps and keeps the marks, which it writes outside of any key's commit and
 //! without fencing. The state machine of a key decides whether a suspect runs, and when its mark is cleared.
