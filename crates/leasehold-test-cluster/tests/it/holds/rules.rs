@@ -1,4 +1,5 @@
-//! The rules of `docs/reference/holds.md`, for a finished history whose times are those of one clock.
+//! The rules in the header of `crates/leasehold/src/queue.rs`, for a finished history whose times are those
+//! of one clock.
 
 use super::history::{Call, Ending, History, Method, Scene, Settings, TermRecord};
 use crate::MS;
