@@ -15,7 +15,10 @@
         const theme = isDark ? "dark" : "neutral";
         if (theme === drawnTheme) return;
         drawnTheme = theme;
-        mermaid.initialize({ startOnLoad: false, suppressErrorRendering: true, theme });
+        // The dark theme's own notes are grey on grey.
+        const themeVariables = isDark ? { noteTextColor: "#fff" } : {};
+        const sequence = { mirrorActors: false, diagramMarginX: 10, actorMargin: 30, width: 130 };
+        mermaid.initialize({ startOnLoad: false, suppressErrorRendering: true, theme, themeVariables, sequence });
         for (const diagram of diagrams) {
             try {
                 const { svg } = await mermaid.render(`diagram-${count++}`, diagram.source);
