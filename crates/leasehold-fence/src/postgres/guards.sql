@@ -40,7 +40,7 @@ BEGIN
   THEN
     RAISE EXCEPTION USING ERRCODE = 'LH002', DETAIL = resource,
       MESSAGE = format('%s accepts writes only under a fence token of group %s', TG_RELID::regclass, group_name),
-      HINT = format('First in the transaction: SELECT fenced(%L, LEASE, FENCE), set_config(%L, %L, true)',
+      HINT = format('First in the transaction: SELECT @schema@.fenced(%L, LEASE, FENCE), set_config(%L, %L, true)',
         resource, 'leasehold.issued', 'FENCE LEASE');
   END IF;
   -- As in guard, a statement that must wait for a former holder has too old a snapshot.

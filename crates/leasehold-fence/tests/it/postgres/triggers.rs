@@ -40,6 +40,7 @@ async fn every_case_holds() {
             &server
         )),
         all_shards_of_a_group_write_to_its_table_each_under_its_own_mark(with_marks(&server)),
+        the_hint_of_a_groups_guard_works_when_it_is_pasted(with_marks(&server)),
         a_guard_that_would_lock_shards_out_is_refused(with_marks(&server)),
         a_table_that_inherits_is_guarded_too(with_marks(&server)),
         a_statement_that_waited_for_a_former_holder_doubles_no_invoice(with_marks(&server)),
@@ -184,4 +185,16 @@ async fn a_statement_that_waited_for_a_former_holder_doubles_no_invoice(server: 
     let tx = new.transaction().await.unwrap();
     present(&tx, other.grant()).await.unwrap();
     assert!(needs_a_fence(&refused(tx.execute(ONCE, &[]).await.unwrap_err())), "a term of another lease");
+}
+
+async fn the_hint_of_a_groups_guard_works_when_it_is_pasted(server: &PostgresServer) {
+    const INSERT: &str = "INSERT INTO invoice (fence) VALUES (7)";
+    server.sql(&format!("{TABLE}; SELECT leasehold.guard_table_for_group('invoice', 'invoices', 'billing')"));
+    let client = client(&server.url()).await;
+    let error = client.batch_execute(INSERT).await.unwrap_err();
+    let (_, hint) = error.as_db_error().unwrap().hint().unwrap().split_once(": ").unwrap();
+    let filled =
+        hint.replace("FENCE LEASE", "7 billing/shard/0").replace("LEASE, FENCE", "'billing/shard/0', 7");
+    client.batch_execute(&format!("BEGIN; {filled}; {INSERT}; COMMIT")).await.unwrap();
+    assert_eq!(server.sql("SELECT count(*) FROM invoice"), "1");
 }
