@@ -7,7 +7,8 @@
 //! The mark is stored in the resource. The type [`Mark`] is only the key that identifies it.
 
 use crate::{
-    Fence, Grant, LeaseName, Lost, NameError, Permit, ResourceName, Stale, causes, refusals::ListenerId,
+    Fence, Grant, LeaseName, Lost, NameError, Permit, ResourceName, Stale, causes,
+    contract::error::Explained, refusals::ListenerId,
 };
 use std::{error::Error, fmt, sync::Arc, time::Duration};
 
@@ -94,18 +95,13 @@ pub fn compare(mark: Option<Fence>, presented: Fence) -> Result<(), FencedError>
 }
 
 /// A fenced write failed, or its outcome is unknown.
-#[derive(Clone, thiserror::Error)]
+#[derive(Clone)]
 #[non_exhaustive]
 pub enum FencedError {
     /// The resource has accepted a higher fencing token, so the writer's term is over. Nothing was written.
-    #[error(transparent)]
-    Stale(#[from] Stale),
+    Stale(Stale),
     /// The fencing token is implausibly far above the highest accepted one. Accepting it would block all
     /// later writers for good. Nothing was written.
-    #[error(
-        "fence {presented} is implausibly far above {highest}, the highest accepted so far; nothing was \
-         written: check where the token is from"
-    )]
     Stray {
         /// The fencing token that was presented.
         presented: Fence,
@@ -113,45 +109,90 @@ pub enum FencedError {
         highest: Fence,
     },
     /// The writer no longer holds its lease. Nothing was sent to the resource.
-    #[error("{0}; nothing was written")]
-    Lost(#[from] Lost),
+    Lost(Lost),
     /// The mark cannot be read, so no write is accepted until it is repaired. Nothing was written.
-    #[error(
-        "the fence mark of {mark} cannot be read ({problem}); nothing was written: inspect the mark, then \
-         repair it"
-    )]
     Unreadable {
         /// The mark.
         mark: Mark,
         /// What is wrong with the mark.
         problem: Arc<str>,
     },
-    /// The resource failed. Nothing was written.
-    #[error("nothing was written{}", causes("", &**.0))]
+    /// The resource failed. Nothing was written. [`source`](Error::source) leads to the error of the
+    /// resource's client, such as a serialization failure at the commit.
     Failed(Arc<dyn Error + Send + Sync>),
     /// The resource's response was lost. The write may have been applied or refused, or may still be in
     /// flight. If it is applied, it uses the fencing token that was presented.
-    #[error("it is unknown whether the write was made{}", causes("", &**.0))]
+    ///
+    /// This error has no [`source`](Error::source), so that a loop that retries the client's errors does not
+    /// repeat the write.
     Unknown(Arc<dyn Error + Send + Sync>),
     /// The writer holds another lease than the one that protects the resource. Nothing was written.
-    #[error(
-        "the resource is protected by lease {expected}, but the writer holds another lease; nothing was \
-         written: the tokens of two leases cannot be compared"
-    )]
     OtherLease {
         /// The lease that protects the resource.
         expected: LeaseName,
     },
     /// The resource needs a token that only one holder has, but the writer [shares](Writer::is_shared) its
     /// term. Nothing was written.
-    #[error(
-        "the resource needs a token that only one holder has, but lease {lease} is held shared; nothing was \
-         written: hold it exclusively"
-    )]
     Shared {
         /// The lease.
         lease: LeaseName,
     },
+}
+
+impl fmt::Display for FencedError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Stale(stale) => stale.fmt(f),
+            Self::Stray { presented, highest } => write!(
+                f,
+                "fence {presented} is implausibly far above {highest}, the highest accepted so far; nothing \
+                 was written: check where the token is from"
+            ),
+            Self::Lost(lost) => write!(f, "{lost}; nothing was written"),
+            Self::Unreadable { mark, problem } => write!(
+                f,
+                "the fence mark of {mark} cannot be read ({problem}); nothing was written: inspect the mark, \
+                 then repair it"
+            ),
+            Self::Failed(cause) => write!(f, "nothing was written{}", causes("", &**cause)),
+            Self::Unknown(cause) => {
+                write!(f, "it is unknown whether the write was made{}", causes("", &**cause))
+            }
+            Self::OtherLease { expected } => write!(
+                f,
+                "the resource is protected by lease {expected}, but the writer holds another lease; nothing \
+                 was written: the tokens of two leases cannot be compared"
+            ),
+            Self::Shared { lease } => write!(
+                f,
+                "the resource needs a token that only one holder has, but lease {lease} is held shared; \
+                 nothing was written: hold it exclusively"
+            ),
+        }
+    }
+}
+
+// A derived `source` would return the `Arc`, which cannot be downcast to the error in it.
+impl Error for FencedError {
+    fn source(&self) -> Option<&(dyn Error + 'static)> {
+        match self {
+            Self::Lost(lost) => Some(lost),
+            Self::Failed(cause) => Some(&**cause),
+            _ => None,
+        }
+    }
+}
+
+impl From<Stale> for FencedError {
+    fn from(stale: Stale) -> Self {
+        Self::Stale(stale)
+    }
+}
+
+impl From<Lost> for FencedError {
+    fn from(lost: Lost) -> Self {
+        Self::Lost(lost)
+    }
 }
 
 crate::debug_as_message!(FencedError);
@@ -169,6 +210,12 @@ impl FencedError {
     /// Creates the error for a failed write. Use it only if it is certain that nothing was written.
     pub fn failed(cause: impl Into<Box<dyn Error + Send + Sync>>) -> Self {
         Self::Failed(cause.into().into())
+    }
+
+    /// Like [`failed`](Self::failed), with a `message` that replaces the text of `cause`.
+    #[doc(hidden)]
+    pub fn explained(message: String, cause: impl Into<Box<dyn Error + Send + Sync>>) -> Self {
+        Self::failed(Explained { message, source: cause.into() })
     }
 
     /// Creates the error for a write whose outcome is unknown.

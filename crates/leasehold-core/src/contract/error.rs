@@ -368,12 +368,21 @@ pub fn chain<'a>(error: &'a (dyn Error + 'static)) -> impl Iterator<Item = &'a (
     std::iter::successors(Some(error), |&error| error.source())
 }
 
+/// An error whose message says all that its source does, in better words. [`causes`] does not look below it.
+#[derive(Debug, thiserror::Error)]
+#[error("{message}")]
+pub(crate) struct Explained {
+    pub(crate) message: String,
+    pub(crate) source: Box<dyn Error + Send + Sync>,
+}
+
 /// Returns the text to append to `message`: `error` and its causes, each after a colon. Any of them is left
 /// out if `message` or another of them already contains its text.
 #[must_use]
 pub fn causes(message: &str, error: &(dyn Error + 'static)) -> String {
     let message_words = words(message);
-    let causes: Vec<_> = chain(error).map(ToString::to_string).collect();
+    let count = chain(error).position(|cause| cause.is::<Explained>()).map_or(usize::MAX, |index| index + 1);
+    let causes: Vec<_> = chain(error).take(count).map(ToString::to_string).collect();
     let mut text = String::new();
     for (index, cause) in causes.iter().enumerate() {
         // Many errors already include the text of their cause.

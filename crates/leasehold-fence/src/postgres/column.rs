@@ -159,7 +159,7 @@ impl FenceColumn {
                     writer_rows.first().and_then(|row| row.try_get(0).ok()).unwrap_or(UNKNOWN_HOLDER);
                 refused_with(
                     error,
-                    format!("; the row is locked, and {} was being written by {writers}", self.table),
+                    &format!("; the row is locked, and {} was being written by {writers}", self.table),
                 )
             }
             _ => refused(error),

@@ -105,8 +105,9 @@ impl Marks {
     /// trip. The server runs the check first. If it refuses the token, no statement of `work` takes effect,
     /// and the future of `work` is dropped. Side effects outside of the database may have begun by then.
     ///
-    /// The transaction is always `READ COMMITTED`, so `work` sees everything that was committed under lower
-    /// fencing tokens. For another isolation level, call [`accept`](Self::accept) in your own transaction.
+    /// The transaction is always `READ COMMITTED`, **even if the database's default is higher**, so that `work`
+    /// sees everything that was committed under lower fencing tokens. If your data relies on a higher level,
+    /// open a [`Database`](super::Database), or call [`accept`](Self::accept) in your own transaction.
     ///
     /// # Errors
     /// [`FencedError`]. The transaction was rolled back, unless the error is `Unknown`, in which case it may
@@ -246,7 +247,7 @@ impl Marks {
             .await
             .map_err(|error| {
                 let advice = retire_advice(error.code());
-                refused_with(error, advice.to_owned())
+                refused_with(error, advice)
             })?;
 
         let removed: i64 = rows.first().map_or(Ok(0), |row| row.try_get(0)).map_err(refused)?;

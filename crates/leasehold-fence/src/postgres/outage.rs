@@ -107,7 +107,7 @@ pub(super) fn step_failed(error: tokio_postgres::Error) -> FencedError {
         return temporary_failure(error.code(), &describe_error(&error));
     }
     match advice(error.code()) {
-        Some(advice) => refused_with(error, advice.to_owned()),
+        Some(advice) => refused_with(error, advice),
         None => convert(error, Report::Nobody),
     }
 }

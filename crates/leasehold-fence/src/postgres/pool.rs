@@ -83,7 +83,7 @@ impl<C: Send + 'static> Pool<C> {
         Unserved::Failed(if outage::is_outage(cause) {
             FencedError::unknown(describe_error(cause))
         } else {
-            FencedError::failed(describe_error(cause) + LOGIN_ADVICE)
+            FencedError::explained(describe_error(cause) + LOGIN_ADVICE, error)
         })
     }
 

@@ -2,7 +2,7 @@
 //!
 //! A *mark* is the highest fencing token that a resource has accepted for a lease; a [`Mark`] is its key.
 
-use leasehold_core::{Fence, FencedError, LeaseName, Mark, ResourceName, Stale, Writer};
+use leasehold_core::{Fence, FencedError, LeaseName, Mark, ResourceName, Stale, Writer, error::chain};
 use leasehold_postgres_locks::{CommitError, said as describe_error};
 use std::error::Error;
 use tokio_postgres::{Transaction, error::SqlState};
@@ -39,22 +39,11 @@ impl Report<'_> {
     }
 }
 
-/// A PostgreSQL error, with advice appended to its message. The wrapped error is not a `source()`, because it
-/// would repeat the same text.
-#[derive(Debug, thiserror::Error)]
-#[error("{}{advice}", describe_error(.cause))]
-struct ErrorWithAdvice {
-    cause: tokio_postgres::Error,
-    advice: String,
-}
-
 /// Returns the SQLSTATE of a [`FencedError::Failed`] that came from the server, for example to retry a
 /// transaction after a serialization failure.
 #[must_use]
 pub fn sql_state(error: &FencedError) -> Option<&SqlState> {
-    let FencedError::Failed(error) = error else { return None };
-    let ErrorWithAdvice { cause, .. } = error.downcast_ref::<ErrorWithAdvice>()?;
-    cause.code()
+    chain(error).find_map(|cause| cause.downcast_ref::<tokio_postgres::Error>())?.code()
 }
 
 /// Converts the error of a failed statement to a [`FencedError`], and logs it if the token was stale.
@@ -84,13 +73,13 @@ pub(crate) fn convert(error: impl Into<Box<dyn Error + Send + Sync>>, report: Re
     if let Some(refusal) = refusal {
         return refusal;
     }
-    let suffix = advice(error.code()).to_owned();
+    let suffix = advice(error.code());
     refused_with(error, suffix)
 }
 
 /// Wraps an error as [`FencedError::Failed`], with `advice` appended to its message.
-pub(super) fn refused_with(error: tokio_postgres::Error, advice: String) -> FencedError {
-    FencedError::failed(ErrorWithAdvice { cause: error, advice })
+pub(super) fn refused_with(error: tokio_postgres::Error, advice: &str) -> FencedError {
+    FencedError::explained(describe_error(&error) + advice, error)
 }
 
 /// Commits your own transaction.

@@ -7,7 +7,7 @@ use crate::postgres::{
     outage,
     refused::{Report, advice, parse_fence_refusal, retire_advice},
 };
-use leasehold_core::FencedError;
+use leasehold_core::{FencedError, error::chain};
 use leasehold_postgres_locks::{CommitError, Key, leaves_in_doubt};
 use sqlx::postgres::{PgDatabaseError, PgSeverity};
 use std::{error::Error, time::Duration};
@@ -92,20 +92,16 @@ impl TransactionError<FencedError> {
     }
 }
 
-/// An error of sqlx, displayed with advice on what to do.
-#[derive(Debug, thiserror::Error)]
-#[error("{}{advice}", describe_error(.cause))]
-struct ErrorWithAdvice {
-    cause: sqlx::Error,
-    advice: &'static str,
+/// Wraps an error as [`FencedError::Failed`], with `advice` appended to its message.
+fn refused_with(error: sqlx::Error, advice: &str) -> FencedError {
+    FencedError::explained(describe_error(&error) + advice, error)
 }
 
 /// Returns the SQLSTATE of a [`FencedError::Failed`] that came from the server, such as `40001` for a
 /// transaction that can be repeated.
 #[must_use]
 pub fn sql_state(error: &FencedError) -> Option<&str> {
-    let FencedError::Failed(error) = error else { return None };
-    let ErrorWithAdvice { cause, .. } = error.downcast_ref::<ErrorWithAdvice>()?;
+    let cause = chain(error).find_map(|cause| cause.downcast_ref::<sqlx::Error>())?;
     server_error(cause).map(PgDatabaseError::code)
 }
 
@@ -123,7 +119,7 @@ pub(super) fn convert(error: impl Into<Box<dyn Error + Send + Sync>>, report: Re
             let refusal =
                 server_error(&error).and_then(|db| parse_fence_refusal(db.code(), db.detail()?, report));
             let suffix = advice(code(&error).as_ref());
-            refusal.unwrap_or_else(|| FencedError::failed(ErrorWithAdvice { cause: *error, advice: suffix }))
+            refusal.unwrap_or_else(|| refused_with(*error, suffix))
         }
         Err(other) => crate::postgres::refused::convert(other, report),
     }
@@ -141,7 +137,7 @@ pub(super) fn step_failed(cause: sqlx::Error) -> FencedError {
         return outage::temporary_failure(code(&cause).as_ref(), &describe_error(&cause));
     }
     match outage::advice(code(&cause).as_ref()) {
-        Some(advice) => FencedError::failed(ErrorWithAdvice { cause, advice }),
+        Some(advice) => refused_with(cause, advice),
         None => convert(cause, Report::Nobody),
     }
 }
@@ -149,7 +145,7 @@ pub(super) fn step_failed(cause: sqlx::Error) -> FencedError {
 /// Converts the error of [`Database::retire`](super::Database::retire), which needs a privilege of its own.
 pub(super) fn retire_refused(cause: sqlx::Error) -> FencedError {
     let advice = retire_advice(code(&cause).as_ref());
-    FencedError::failed(ErrorWithAdvice { cause, advice })
+    refused_with(cause, advice)
 }
 
 /// Returns the SQLSTATE of an error that came from the server.
