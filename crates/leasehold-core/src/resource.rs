@@ -5,6 +5,9 @@
 //! the first gap in [`open`](Resource::open), and the second in [`settle`](Resource::settle).
 //!
 //! A write is *in doubt* if it was dropped under way, or if its outcome is unknown.
+//!
+//! Work that holds several leases has a token for each. Its resource must compare [all](Access::tokens) of
+//! them, because the next holder may take only one of those leases.
 
 use crate::{
     BoxFuture, Fence, FencedError, Grant, LeaseName, Lost, Mark, Stale, Writer, refusals::ListenerId,
@@ -23,7 +26,8 @@ pub trait Resource: Send + Sync + 'static {
     /// What the user reads and writes through. It keeps the [`Access`].
     type Handle: Send + 'static;
 
-    /// Raises the mark to the token of `access`. After `Ok`, no write of a former term may take effect.
+    /// Raises the mark of each of the [tokens](Access::tokens) of `access`. After `Ok`, no write of a former
+    /// term of any of those leases may take effect.
     ///
     /// # Errors
     /// `Unknown` is retried, and `Stale` ends the term. All errors but `Unknown` reach the caller at once.
@@ -56,6 +60,8 @@ pub trait Resource: Send + Sync + 'static {
 pub trait Keeping: Send + Sync {
     fn mark(&self) -> &Mark;
 
+    fn tokens(&self) -> &[(Mark, Fence)];
+
     fn grant(&self) -> &Grant;
 
     /// Fails if the term is over, or the resource is closed.
@@ -85,7 +91,8 @@ pub trait Keeping: Send + Sync {
 
 /// One term's right to use one resource. Clones are cheap.
 ///
-/// As a [`Writer`], it works with all plain adapters. Unlike with other writers, a refusal ends the term.
+/// As a [`Writer`], it works with all plain adapters, and presents the token of the term's own lease. Unlike
+/// with other writers, a refusal ends the term.
 #[derive(Clone)]
 pub struct Access(Arc<dyn Keeping>);
 
@@ -106,6 +113,19 @@ impl Access {
     #[must_use]
     pub fn fence(&self) -> Fence {
         self.0.grant().fence()
+    }
+
+    /// Returns a mark and its token for each lease that the work holds through `Lease::and` or
+    /// `Lease::and_shared`, including the term's own. There are 1 to 64, in the order of the leases' names.
+    ///
+    /// Compare all of them atomically with each write. If you lock marks, do so in this order, so that writers
+    /// cannot deadlock. An adapter that compares only [`fence`](Self::fence) lets a late write overwrite the
+    /// next holder of any other name.
+    ///
+    /// A [`Stale`] error is attributed to the leases whose token it names.
+    #[must_use]
+    pub fn tokens(&self) -> &[(Mark, Fence)] {
+        self.0.tokens()
     }
 
     /// Waits until all writes that are now in doubt are settled. Call this before each read and each write.

@@ -163,9 +163,12 @@ impl Database {
 
     /// Begins a transaction, [accepts](Self::accept) the writer's fencing token, runs `work`, and commits.
     ///
-    /// The transaction is always `READ COMMITTED`, so `work` sees everything that was committed under lower
-    /// fencing tokens. The first write under a new token commits the raised mark before `work` begins, so
-    /// that other writes do not have to wait for `work`.
+    /// The transaction is always `READ COMMITTED`, **even if the database's default is higher**, so that `work`
+    /// sees everything that was committed under lower fencing tokens. If your data relies on a higher level,
+    /// [open](Opened) the database, or call [`accept`](Self::accept) in your own transaction.
+    ///
+    /// The first write under a new token commits the raised mark before `work` begins, so that other writes do
+    /// not have to wait for `work`.
     ///
     /// # Errors
     /// [`FencedError`]. The transaction was rolled back, unless the error is `Unknown`, in which case it may

@@ -96,7 +96,8 @@ impl<T: Send + 'static> TestResource<T> {
         work: impl FnOnce(&mut T) -> A + Send + 'static,
     ) -> Result<A, FencedError> {
         let (fence, _) = mark.present(&writer)?;
-        let result = self.0.write(Some(Token { mark: mark.clone(), fence, request: None }), work).await;
+        let result =
+            self.0.write(Some(Token { fences: vec![(mark.clone(), fence)], request: None }), work).await;
         if let Err(FencedError::Stale(stale)) = &result {
             writer.refused(mark, *stale);
         }
@@ -154,7 +155,7 @@ impl<T: Send + 'static> OpenedResource<T> {
 }
 
 fn token_of(access: &Access, request: Option<u64>) -> Token {
-    Token { mark: access.mark().clone(), fence: access.fence(), request }
+    Token { fences: access.tokens().to_vec(), request: request.map(|number| (access.mark().clone(), number)) }
 }
 
 impl<T> Clone for TestResource<T> {

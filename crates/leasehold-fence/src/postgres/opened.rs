@@ -39,26 +39,32 @@ impl<C: Send + 'static> Opened<C> {
         Self { pool, statements: Arc::new(statements) }
     }
 
-    /// Begins a `READ COMMITTED` transaction, and presents the term's token, also to guarded tables. It waits
-    /// for commits in doubt, for a free connection, and for the end of an outage.
+    /// Begins a transaction, and presents the term's token, also to guarded tables. It waits for commits in
+    /// doubt, for a free connection, and for the end of an outage.
+    ///
+    /// The isolation level is the session's default, as with a plain `BEGIN`. Above `READ COMMITTED`, repeat a
+    /// transaction that ends with a serialization failure.
+    ///
+    /// Under several leases, the transaction is fenced by each of them. A guarded table sees only the token of
+    /// the term that has opened the database.
     ///
     /// # Errors
     /// If the token is refused, the term is over, or half of the time for its stop has passed. Outside of an
     /// election or a group, it also gives up after a minute. A missing table or right, and a wrong password or
     /// database, fail at once. The error is never `Unknown`.
     pub async fn begin(&self) -> Result<Transaction<C>, FencedError> {
-        self.begin_with(Isolation::ReadCommitted).await
+        self.statements.access().retry(|| self.try_begin(None)).await
     }
 
-    /// Like [`Self::begin`], at another isolation level.
+    /// Like [`Self::begin`], at this isolation level, whether the session's default is higher or lower.
     ///
     /// # Errors
     /// Like [`Self::begin`].
     pub async fn begin_with(&self, isolation: Isolation) -> Result<Transaction<C>, FencedError> {
-        self.statements.access().retry(|| self.try_begin(isolation)).await
+        self.statements.access().retry(|| self.try_begin(Some(isolation))).await
     }
 
-    async fn try_begin(&self, isolation: Isolation) -> Result<Transaction<C>, FencedError> {
+    async fn try_begin(&self, isolation: Option<Isolation>) -> Result<Transaction<C>, FencedError> {
         // Settling needs a connection, so none may be held during this wait.
         let request = self.statements.access().request().await?;
         let sql = self.statements.begin(request.number(), isolation)?;

@@ -5,9 +5,12 @@
 //!
 //! Each text is one simple query, so it takes one round trip, and a pooler keeps it on one session. Its
 //! `BEGIN` comes late, and adopts the statements before it. So a refusal leaves no aborted transaction.
+//!
+//! Work under several leases has a mark for each. Opening raises each mark in a transaction of its own, and
+//! the user's transactions lock all of them in the order of their names. So marks cannot cause a deadlock.
 
 use super::trigger::quote_literal;
-use leasehold_core::{FencedError, Writer, resource::Access};
+use leasehold_core::{Fence, FencedError, Mark, Writer, resource::Access};
 use leasehold_postgres_locks::work::SAVEPOINT;
 use std::{
     hash::{BuildHasher, BuildHasherDefault, DefaultHasher},
@@ -24,6 +27,11 @@ const MIN_IDLE_MILLIS: i32 = 5_000;
 /// The request number under which a database is opened. No transaction has it.
 const OPENING: u64 = 0;
 
+/// The overload of `fenced` that waits for former holders with the rights of the caller's role.
+const RAISE: &str = "varchar";
+/// The overload for a mark that is raised already. It saves the server two calls of functions.
+const ACCEPT: &str = "text";
+
 /// The isolation level of a transaction on an opened database.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
@@ -37,21 +45,22 @@ pub enum Isolation {
 }
 
 impl Isolation {
-    const fn as_sql(self) -> &'static str {
+    const fn as_statement(self) -> &'static str {
         match self {
-            Self::ReadCommitted => "READ COMMITTED",
-            Self::RepeatableRead => "REPEATABLE READ",
-            Self::Serializable => "SERIALIZABLE",
+            Self::ReadCommitted => "SET TRANSACTION ISOLATION LEVEL READ COMMITTED; ",
+            Self::RepeatableRead => "SET TRANSACTION ISOLATION LEVEL REPEATABLE READ; ",
+            Self::Serializable => "SET TRANSACTION ISOLATION LEVEL SERIALIZABLE; ",
         }
     }
 }
 
-/// Builds the statements of one term for one mark.
+/// Builds the statements of one term for one resource.
 pub(crate) struct Statements {
     access: Access,
-    /// The call that accepts the token, and waits for former holders with the rights of this role.
-    raise: String,
-    /// The same for a mark that is raised already. It saves the server two calls of functions.
+    /// The quoted name of the schema.
+    schema: String,
+    /// The calls that accept all tokens, once their marks are raised. Each further one is a statement of its
+    /// own, which fixes their order.
     accept: String,
     /// The longest time for which the lease was seen trusted. The time that is left now would be too short a
     /// limit just before a late renewal.
@@ -60,15 +69,12 @@ pub(crate) struct Statements {
 
 impl Statements {
     pub(crate) fn new(quoted_schema: &str, access: Access) -> Self {
-        let resource = quote_literal(access.mark().resource.as_str());
-        let lease = quote_literal(access.mark().lease.as_str());
-        let fence = access.fence();
-        let call =
-            |overload| format!("{quoted_schema}.fenced({resource}::pg_catalog.{overload}, {lease}, {fence})");
+        let accept = |(mark, fence): &(Mark, Fence)| call_fenced(quoted_schema, ACCEPT, mark, *fence);
+        let calls: Vec<_> = access.tokens().iter().map(accept).collect();
         Self {
+            accept: calls.join("; SELECT "),
             access,
-            raise: call("varchar"),
-            accept: call("text"),
+            schema: quoted_schema.to_owned(),
             idle_millis: AtomicI32::new(MIN_IDLE_MILLIS),
         }
     }
@@ -77,10 +83,24 @@ impl Statements {
         &self.access
     }
 
-    /// Returns the transaction that raises the mark.
+    /// Returns the transactions that raise the marks. That of the term's own lease comes last.
     pub(crate) fn open(&self) -> Result<String, FencedError> {
         self.update_idle_limit()?;
-        Ok(self.barrier(OPENING, ""))
+        let others = self.access.tokens().iter().filter(|(mark, _)| mark != self.access.mark());
+        let raises: String = others.map(|(mark, fence)| self.raise_other(mark, *fence)).collect();
+        Ok(raises + &self.barrier(OPENING, ""))
+    }
+
+    /// Returns a transaction that raises the mark of another lease. The barrier after it makes that durable.
+    ///
+    /// The readers of a shared lease raise its mark at the same time. Above `READ COMMITTED`, all but one of
+    /// them would fail.
+    fn raise_other(&self, mark: &Mark, fence: Fence) -> String {
+        format!(
+            "SET TRANSACTION ISOLATION LEVEL READ COMMITTED; SET LOCAL synchronous_commit = off; \
+             SET LOCAL lock_timeout = '15s'; {CHECK_PRIMARY}, {}; BEGIN; COMMIT; ",
+            call_fenced(&self.schema, RAISE, mark, fence)
+        )
     }
 
     /// Returns the transaction that succeeds once that of `request` has ended.
@@ -114,23 +134,24 @@ impl Statements {
              {first} SET LOCAL lock_timeout = '1s'; {CHECK_PRIMARY}, pg_advisory_xact_lock({}); \
              SET LOCAL lock_timeout = '15s'; SELECT {}; BEGIN; COMMIT",
             self.lock_key(request),
-            self.raise
+            call_fenced(&self.schema, RAISE, self.access.mark(), self.access.fence())
         )
     }
 
     /// Returns the statements that begin the transaction of `request`, and present the token to triggers.
-    pub(crate) fn begin(&self, request: u64, isolation: Isolation) -> Result<String, FencedError> {
+    /// Without an `isolation`, the session's default applies.
+    pub(crate) fn begin(&self, request: u64, isolation: Option<Isolation>) -> Result<String, FencedError> {
         const OWN_LIMIT: &str = "pg_catalog.current_setting('idle_in_transaction_session_timeout')";
         let idle_millis = self.update_idle_limit()?;
         let fence = self.access.fence();
         let issued = quote_literal(&format!("{fence} {}", self.access.mark().lease.as_str()));
         Ok(format!(
-            "SET TRANSACTION ISOLATION LEVEL {}; {CHECK_PRIMARY}, {}, pg_catalog.pg_advisory_xact_lock({}), \
+            "{}{CHECK_PRIMARY}, {}, pg_catalog.pg_advisory_xact_lock({}), \
              CASE WHEN pg_catalog.texteq({OWN_LIMIT}, '0') \
                OR pg_catalog.interval_gt({OWN_LIMIT}::interval, '{idle_millis} ms') \
              THEN pg_catalog.set_config('idle_in_transaction_session_timeout', '{idle_millis}', true) END; \
              SET LOCAL leasehold.fence = '{fence}'; SET LOCAL leasehold.issued = {issued}; BEGIN; {SAVEPOINT}",
-            isolation.as_sql(),
+            isolation.map_or("", Isolation::as_statement),
             self.accept,
             self.lock_key(request),
         ))
@@ -147,4 +168,10 @@ impl Statements {
         let identity = (self.access.mark(), self.access.fence().get(), request);
         BuildHasherDefault::<DefaultHasher>::default().hash_one(identity) >> 1
     }
+}
+
+fn call_fenced(quoted_schema: &str, overload: &str, mark: &Mark, fence: Fence) -> String {
+    let resource = quote_literal(mark.resource.as_str());
+    let lease = quote_literal(mark.lease.as_str());
+    format!("{quoted_schema}.fenced({resource}::pg_catalog.{overload}, {lease}, {fence})")
 }

@@ -69,6 +69,14 @@ pub(super) fn is_error_of_work(reply: &Value) -> bool {
     matches!(reply.as_sequence(), Some([Value::BulkString(status), ..]) if status == b"work")
 }
 
+/// Returns which token of an opened resource the reply is about. That of the term's own lease has position 0.
+pub(super) fn position_of_token(reply: &Value) -> usize {
+    match reply.as_sequence() {
+        Some([_, _, Value::Int(position)]) => usize::try_from(*position).unwrap_or_default(),
+        _ => 0,
+    }
+}
+
 fn into_text(value: Value) -> Option<String> {
     match value {
         Value::BulkString(bytes) => Some(String::from_utf8_lossy(&bytes).into_owned()),

@@ -21,7 +21,8 @@ use std::{fmt, sync::OnceLock};
 /// # Keys and rights
 /// The mark is the one that [`Fenced`](super::Fenced) uses, at `{RESOURCE}:fence:LEASE`. The key
 /// `{RESOURCE}:requests:LEASE` records which writes of the latest term have run, in 65 bytes to 17 kB. If the
-/// server loses it, that term ends at its next write. [`retire`](super::retire()) removes both keys.
+/// server loses it, that term ends at its next write. [`retire`](super::retire()) removes both keys. Work under
+/// several leases uses the mark of each.
 ///
 /// The user needs `+eval +evalsha +get +set +getrange +setbit`, the commands of its writes, and access to
 /// these keys and to those of the data. With `+persist`, it can also delete at a server that is full.

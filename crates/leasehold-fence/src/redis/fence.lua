@@ -10,16 +10,16 @@
 --   {'mark', error}                      reading or raising the mark has failed
 --   {'unreadable'}, {'floor'}            the mark, or the list of floors, is malformed
 
--- Raises the mark, or returns the reply that refuses the token.
-local function check()
-  local mark = redis.pcall('GET', KEYS[1])
+-- Raises the mark at `key`, or returns the reply that refuses the token.
+local function check(key, presented)
+  local mark = redis.pcall('GET', key)
   if type(mark) == 'table' then return {'mark', mark.err} end
   if mark and not (string.find(mark, '^[1-9]%d*$') and #mark <= 16 and tonumber(mark) <= 9007199254740991) then
     return {'unreadable'}
   end
-  if mark and tonumber(ARGV[1]) < tonumber(mark) then return {'stale', mark} end
-  if mark and tonumber(ARGV[1]) - tonumber(mark) > tonumber(ARGV[2]) then return {'stray', mark} end
-  local floors, lease = string.match(mark and '' or KEYS[1], '^({[^}]*}:fence:)(.+)$')
+  if mark and tonumber(presented) < tonumber(mark) then return {'stale', mark} end
+  if mark and tonumber(presented) - tonumber(mark) > tonumber(ARGV[2]) then return {'stray', mark} end
+  local floors, lease = string.match(mark and '' or key, '^({[^}]*}:fence:)(.+)$')
   -- The key is not declared, and a refusal to read it is ignored: a user who retires no marks needs no right to it.
   floors = floors and redis.pcall('GET', floors)
   if type(floors) == 'table' and string.find(floors.err, 'WRONGTYPE', 1, true) then return {'floor'} end
@@ -29,9 +29,9 @@ local function check()
     if not token then return {'floor'} end
     if string.sub(lease, 1, #prefix) == prefix and tonumber(token) > tonumber(floor) then floor = token end
   end
-  if tonumber(ARGV[1]) < tonumber(floor) then return {'stale', floor} end
-  if mark ~= ARGV[1] then
-    local kept = redis.pcall('SET', KEYS[1], ARGV[1])
+  if tonumber(presented) < tonumber(floor) then return {'stale', floor} end
+  if mark ~= presented then
+    local kept = redis.pcall('SET', key, presented)
     if kept.err then return {'mark', kept.err} end
   end
 end

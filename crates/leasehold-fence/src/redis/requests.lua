@@ -1,6 +1,8 @@
 -- Lets each write of an opened resource run at most once, and not after it was settled. This follows fence.lua.
 --
 -- KEYS[2]: the record of requests. ARGV[3]: the step. ARGV[4]: the term's identity. ARGV[5]: the request's number.
+-- ARGV[6]: how many other leases the work holds. Their marks follow in KEYS, and their tokens in ARGV. A reply that
+-- refuses one of these has its position, from 1, as a third field.
 --
 -- The record has four fields of 16 characters, and then one bit for each number, which is set once that is spent.
 -- The fields are the term, the number of the first bit, the term before it, and the highest number that one spent.
@@ -14,6 +16,18 @@ local HEADER_BYTES = 64
 -- At least this many numbers below the highest are remembered. Older ones count as spent.
 local WINDOW = 65536
 local step, term, number = ARGV[3], string.sub(redis.sha1hex(ARGV[4]), 1, 16), tonumber(ARGV[5])
+local others = tonumber(ARGV[6])
+-- Where the keys and the arguments of the user begin.
+local first_key, first_arg = 3 + others, 7 + others
+
+local function check_all()
+  local refusal = check(KEYS[1], ARGV[1])
+  if refusal then return refusal end
+  for i = 1, others do
+    refusal = check(KEYS[2 + i], ARGV[6 + i])
+    if refusal then return {refusal[1], refusal[2] or '', i} end
+  end
+end
 
 local function read_record()
   local header = redis.call('GETRANGE', KEYS[2], 0, HEADER_BYTES - 1)
@@ -69,14 +83,14 @@ function steps.read()
   -- A replica may lag. This write changes nothing, since the mark exists, but a replica refuses it.
   local refusal = redis.pcall('SET', KEYS[1], ARGV[1], 'NX')
   if refusal and refusal.err and is_from_replica(refusal.err) then return {'mark', refusal.err} end
-  return run(3, 6)
+  return run(first_key, first_arg)
 end
 
 function steps.write()
   local record = read_record()
   if record.term ~= term then return {'lost'} end
   if not spend(record) then return {'spent'} end
-  return run(3, 6)
+  return run(first_key, first_arg)
 end
 
 function steps.settle()
@@ -96,7 +110,7 @@ end
 
 -- A full server must still let a term free its memory, but take no new data and no new record.
 local function must_pass_full_server()
-  if step == 'write' then return ARGV[6] == 'DEL' or ARGV[6] == 'HDEL' end
+  if step == 'write' then return ARGV[first_arg] == 'DEL' or ARGV[first_arg] == 'HDEL' end
   return step ~= 'read' and read_record().term ~= ''
 end
 
@@ -104,7 +118,7 @@ local done, reply = pcall(function()
   -- The server applies maxmemory only to a script's first write. This one changes nothing, and is always allowed.
   if must_pass_full_server() then redis.pcall('PERSIST', KEYS[2]) end
   -- A term cancels a write also after its token was refused.
-  return step ~= 'cancel' and check() or steps[step]()
+  return step ~= 'cancel' and check_all() or steps[step]()
 end)
 if not done then reply = {'record', message_of(reply)} end
 -- A client of a Cluster looks for the new primary only if the whole script fails in this way.

@@ -13,8 +13,8 @@ use ::redis::{
     Cmd, ToRedisArgs, Value,
     aio::{ConnectionLike, MultiplexedConnection},
 };
-use leasehold_core::{FencedError, Writer, fenced::MAX_JUMP, resource::Access};
-use std::any::TypeId;
+use leasehold_core::{Fence, FencedError, Mark, Writer, fenced::MAX_JUMP, resource::Access};
+use std::{any::TypeId, sync::Arc};
 
 /// The steps of `requests.lua`.
 #[derive(Clone, Copy)]
@@ -38,12 +38,20 @@ impl Step {
     }
 }
 
+/// The fencing token of one lease, and the mark with which it is compared.
+struct Token {
+    fence: Fence,
+    mark: Mark,
+    key: String,
+}
+
 /// One term's requests to one resource.
 #[derive(Clone)]
 pub(super) struct Requests<C> {
     connection: C,
     pub(super) access: Access,
-    mark_key: String,
+    /// The token of the term's own lease comes first.
+    tokens: Arc<[Token]>,
     record_key: String,
     /// The token alone would not do, because a store that has lost its counter issues it again.
     term_id: String,
@@ -53,9 +61,16 @@ impl<C: ConnectionLike + Clone + Send + Sync + 'static> Requests<C> {
     pub(super) fn new(connection: C, access: Access) -> Self {
         let mark = access.mark();
         let attempt = access.live_grant().map(|grant| grant.claim().attempt.to_string());
+        let to_token = |(mark, fence): &(Mark, Fence)| Token {
+            fence: *fence,
+            mark: mark.clone(),
+            key: keys::floors(&mark.resource) + mark.lease.as_str(),
+        };
+        let mut tokens: Vec<_> = access.tokens().iter().map(to_token).collect();
+        tokens.sort_by_key(|token| token.mark != *mark);
         Self {
             connection,
-            mark_key: keys::floors(&mark.resource) + mark.lease.as_str(),
+            tokens: tokens.into(),
             record_key: keys::requests_prefix(&mark.resource) + mark.lease.as_str(),
             term_id: format!("{} {}", access.fence(), attempt.unwrap_or_default()),
             access,
@@ -113,7 +128,7 @@ impl<C: ConnectionLike + Clone + Send + Sync + 'static> Requests<C> {
                 FencedError::unknown(stale.to_string())
             }
             FencedError::Failed(cause) => FencedError::Unknown(cause),
-            _ => FencedError::unknown(format!("the mark at {} has changed unexpectedly", self.mark_key)),
+            _ => FencedError::unknown(format!("the mark of {} has changed unexpectedly", self.access.mark())),
         }
     }
 
@@ -136,8 +151,17 @@ impl<C: ConnectionLike + Clone + Send + Sync + 'static> Requests<C> {
         step: Step,
         number: u64,
     ) -> Result<Cmd, FencedError> {
-        let mut call = script.numbered.begin(&[&self.mark_key, &self.record_key], keys)?;
-        call.arg(self.access.fence().get()).arg(MAX_JUMP).arg(step.as_str()).arg(&self.term_id).arg(number);
+        let own = &self.tokens[0];
+        let others = &self.tokens[1..];
+        let mut own_keys = vec![own.key.as_str(), &self.record_key];
+        own_keys.extend(others.iter().map(|token| token.key.as_str()));
+
+        let mut call = script.numbered.begin(&own_keys, keys)?;
+        call.arg(own.fence.get()).arg(MAX_JUMP).arg(step.as_str()).arg(&self.term_id).arg(number);
+        call.arg(others.len());
+        for token in others {
+            call.arg(token.fence.get());
+        }
         Ok(call)
     }
 
@@ -146,6 +170,7 @@ impl<C: ConnectionLike + Clone + Send + Sync + 'static> Requests<C> {
     }
 
     fn read_reply(&self, script: &FencedScript, reply: Value) -> Result<Value, FencedError> {
-        answer::read(reply, self.access.fence(), self.access.mark(), &self.mark_key, script.is_one_command())
+        let token = self.tokens.get(answer::position_of_token(&reply)).unwrap_or(&self.tokens[0]);
+        answer::read(reply, token.fence, &token.mark, &token.key, script.is_one_command())
     }
 }

@@ -34,7 +34,7 @@ impl FencedScript {
     #[must_use]
     pub fn new(body: &str) -> Self {
         Self {
-            plain: Lua::new(body, "return check() or run(2, 3)"),
+            plain: Lua::new(body, "return check(KEYS[1], ARGV[1]) or run(2, 3)"),
             numbered: Lua::new(body, include_str!("requests.lua")),
         }
     }

@@ -76,7 +76,7 @@ impl Database {
         Self { connection: Arc::new(Mutex::new(connection)), turn: Arc::default() }
     }
 
-    /// Makes one attempt to begin a transaction in which the token is accepted.
+    /// Makes one attempt to begin a transaction in which all tokens are accepted.
     async fn lock(&self, access: &Access, begin: &'static str) -> Result<WriteLock, FencedError> {
         let turn = self.turn.lock().await;
         let Ok(connection) = timeout(MAX_CONNECTION_WAIT, self.connection.clone().lock_owned()).await else {
@@ -92,7 +92,7 @@ impl Database {
             .map_err(FencedError::failed)?
     }
 
-    async fn raise_mark(&self, access: &Access) -> Result<(), FencedError> {
+    async fn raise_marks(&self, access: &Access) -> Result<(), FencedError> {
         // Without WAL, this also waits for readers, which would otherwise make the commit fail.
         self.lock(access, "BEGIN EXCLUSIVE").await?.commit().await
     }
@@ -103,12 +103,12 @@ impl Resource for Database {
     type Handle = Opened;
 
     async fn open(&self, access: Access) -> Result<Opened, FencedError> {
-        self.raise_mark(&access).await?;
+        self.raise_marks(&access).await?;
         Ok(Opened { database: self.clone(), access })
     }
 
     async fn settle(&self, access: &Access, _request: u64) -> Result<(), FencedError> {
-        self.raise_mark(access).await
+        self.raise_marks(access).await
     }
 }
 
@@ -171,8 +171,10 @@ impl WriteLock {
             _ => map_sqlite_error(error),
         })?;
         // The term may have ended during the wait.
-        let (fence, _) = access.present()?;
-        raise(&lock.0, access.mark(), fence)?;
+        access.present()?;
+        for (mark, fence) in access.tokens() {
+            raise(&lock.0, mark, *fence)?;
+        }
         work::set_savepoint(&lock.0).map_err(map_sqlite_error)?;
         Ok(lock)
     }

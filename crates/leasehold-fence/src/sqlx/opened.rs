@@ -52,24 +52,24 @@ impl Opened {
         Self { turns, pool, statements: Arc::new(statements) }
     }
 
-    /// Begins a fenced `READ COMMITTED` transaction. It waits for commits in doubt and for the end of an outage,
-    /// and outlasts the pool's `acquire_timeout`.
+    /// Begins a fenced transaction, at the session's default isolation level. It waits for commits in doubt
+    /// and for the end of an outage, and outlasts the pool's `acquire_timeout`.
     ///
     /// # Errors
     /// Like [`postgres::Opened::begin`](crate::postgres::Opened::begin), and if the pool is closed.
     pub async fn begin(&self) -> Result<Transaction, FencedError> {
-        self.begin_with(Isolation::ReadCommitted).await
+        self.statements.access().retry(|| self.try_begin(None)).await
     }
 
-    /// Like [`Self::begin`], at another isolation level.
+    /// Like [`Self::begin`], at this isolation level, whether the session's default is higher or lower.
     ///
     /// # Errors
     /// Like [`Self::begin`].
     pub async fn begin_with(&self, isolation: Isolation) -> Result<Transaction, FencedError> {
-        self.statements.access().retry(|| self.try_begin(isolation)).await
+        self.statements.access().retry(|| self.try_begin(Some(isolation))).await
     }
 
-    async fn try_begin(&self, isolation: Isolation) -> Result<Transaction, FencedError> {
+    async fn try_begin(&self, isolation: Option<Isolation>) -> Result<Transaction, FencedError> {
         let request = self.statements.access().request().await?;
         let sql = self.statements.begin(request.number(), isolation)?;
         let begin = || {

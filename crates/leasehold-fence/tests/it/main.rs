@@ -57,6 +57,8 @@ mod retire;
 mod retired_by_a_release;
 #[cfg(feature = "sqlite")]
 mod sqlite;
+#[cfg(any(feature = "postgres", feature = "redis", feature = "sqlite"))]
+mod transfers;
 
 #[allow(dead_code, reason = "each test belongs to a feature")]
 fn fence(number: u64) -> leasehold_core::Fence {

@@ -3,3 +3,4 @@
 mod fenced;
 mod once;
 mod opened;
+mod transfers;

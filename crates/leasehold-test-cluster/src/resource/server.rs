@@ -31,13 +31,13 @@ const MAX_COMMIT_MILLIS: u64 = 2000;
 /// The share of writes that a `LostAnswers` fault affects.
 const LOST_ANSWER_PROBABILITY: f64 = 0.3;
 
-/// The fencing token that a request presents.
+/// The fencing tokens that a request presents.
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub(super) struct Token {
-    pub(super) mark: Mark,
-    pub(super) fence: Fence,
-    /// The number by which the write of an opened resource is settled.
-    pub(super) request: Option<u64>,
+    /// One for each lease, in the order in which their marks are locked.
+    pub(super) fences: Vec<(Mark, Fence)>,
+    /// The mark of the handle and the number by which the write of an opened resource is settled.
+    pub(super) request: Option<(Mark, u64)>,
 }
 
 /// The highest accepted token. Requests share the lock until they have committed, and a raise needs it alone.
@@ -164,10 +164,10 @@ impl<T: Send + 'static> Server<T> {
         commit_time: Duration,
         work: impl FnOnce(&Self) -> A,
     ) -> Result<A, FencedError> {
-        let _accepted = match &token {
-            Some(token) => Some(self.accept(token).await?),
-            None => None,
-        };
+        let mut accepted = Vec::new();
+        for (mark, fence) in token.iter().flat_map(|token| &token.fences) {
+            accepted.push(self.accept(mark, *fence).await?);
+        }
         sleep(commit_time).await;
         if token.is_some_and(|token| lock(&self.void_writes).contains(&token)) {
             return Err(FencedError::failed("the write was settled before its commit"));
@@ -176,18 +176,22 @@ impl<T: Send + 'static> Server<T> {
     }
 
     /// Compares the token with its mark, and raises that. No higher token is accepted while the guard lives.
-    async fn accept(&self, token: &Token) -> Result<OwnedRwLockReadGuard<Option<Fence>>, FencedError> {
-        let mark = lock(&self.marks).entry(token.mark.clone()).or_default().clone();
+    async fn accept(
+        &self,
+        mark: &Mark,
+        fence: Fence,
+    ) -> Result<OwnedRwLockReadGuard<Option<Fence>>, FencedError> {
+        let mark = lock(&self.marks).entry(mark.clone()).or_default().clone();
         let highest = mark.clone().read_owned().await;
-        compare(*highest, token.fence)?;
-        if *highest == Some(token.fence) {
+        compare(*highest, fence)?;
+        if *highest == Some(fence) {
             return Ok(highest);
         }
 
         drop(highest);
         let mut highest = mark.write_owned().await;
-        compare(*highest, token.fence)?;
-        *highest = Some(token.fence);
+        compare(*highest, fence)?;
+        *highest = Some(fence);
         Ok(highest.downgrade())
     }
 }

@@ -1,6 +1,7 @@
 //! Elections, shards and locks that append to an opened resource. No record is lost or doubled (I34).
 
 mod requests;
+mod transfers;
 
 use crate::{MS, SECOND};
 use leasehold::{BoxError, FencedError, LeaseName, Mark, Node, Term};

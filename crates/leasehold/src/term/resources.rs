@@ -41,6 +41,15 @@ impl Term {
     /// * The term ends if the resource refuses its token, or if a write cannot be settled.
     /// * The handle works until the worker and its draining descendants have ended.
     ///
+    /// # Several leases
+    /// In work that holds [several names](crate::Lease::and), the resource is fenced by each of them, also by
+    /// the shared ones. So the next holder of any of those names waits for a late write, or the write is
+    /// refused. Every holder must open the data under the same `name`. Two cases are not covered:
+    ///
+    /// * A lock that the work takes by a separate call is not included. Take all names in one call.
+    /// * An adapter of your own must compare all of [`Access::tokens`]. If it compares only the term's own
+    ///   token, the other names do not protect its data. The same holds for [`open_actor`](Self::open_actor).
+    ///
     /// # Outages
     /// Opening and later requests wait for a resource that cannot be reached, and log a warning. If only this
     /// replica cannot reach it, an election or a group hands its work to another. Holds and scheduled jobs
@@ -80,6 +89,8 @@ impl Term {
     /// 1. `pre_start` presents the token to the server, which from then on refuses lower ones.
     /// 2. A handler awaits its write, which carries the token, before it replies or returns.
     /// 3. A handler that gets no answer, or a refusal, returns an error.
+    ///
+    /// In work that holds several leases, rules 1 and 2 apply to each of [`Access::tokens`].
     ///
     /// An error that is or wraps a [`Stale`](crate::Stale) ends the term, and makes the next token high
     /// enough. After [`FencedError::Unknown`], `pre_start` is repeated with a new actor from `make`.

@@ -26,3 +26,4 @@ mod extended;
 mod failover;
 mod stage;
 mod transactions;
+mod transfers;

@@ -2,6 +2,7 @@
 
 mod clients;
 mod link;
+mod transfers;
 
 use super::{connect, fenced, keys, mark, stale};
 use crate::{fence, holder::Holder};

@@ -47,6 +47,12 @@ pub(super) struct Entry {
     pub(super) was_refused: AtomicBool,
 }
 
+impl Entry {
+    pub(super) fn doubt_count(&self) -> u64 {
+        *lock(&self.doubts)
+    }
+}
+
 impl Resources {
     pub(crate) fn set_stop_trace(&self, trace: TraceContext) {
         *lock(&self.stop_trace) = trace;
@@ -54,6 +60,10 @@ impl Resources {
 
     pub(super) fn stop_trace(&self) -> TraceContext {
         lock(&self.stop_trace).clone()
+    }
+
+    pub(super) fn get(&self, mark: &Mark) -> Option<Arc<Entry>> {
+        lock(&self.entries).get(mark).cloned()
     }
 
     /// Returns the entry of `mark`, and starts its keeper if it is new.

@@ -10,7 +10,7 @@ use crate::{
     term::{StopRequest, Term},
 };
 use leasehold_core::{
-    BoxFuture, FencedError, Grant, Mark, ResourceName, Stale, TraceContext, Writer,
+    BoxFuture, Fence, FencedError, Grant, LeaseName, Mark, ResourceName, Stale, TraceContext, Writer,
     driver::link::backoff,
     resource::{Access, Keeping, Resource},
     sync::lock,
@@ -48,6 +48,8 @@ impl<R: Resource> Adapter for R {
 pub(super) struct Link {
     term: Term,
     entry: Arc<Entry>,
+    /// The marks and tokens of all leases of the work, in the order of their names.
+    tokens: Vec<(Mark, Fence)>,
     /// `None` if the resource is the user's actor.
     adapter: Option<Arc<dyn Adapter>>,
     /// Set for an adapter in an election or a group.
@@ -68,7 +70,11 @@ impl Link {
             return Err(FencedError::Shared { lease: term.name().clone() });
         }
         let resource = ResourceName::new(name).map_err(FencedError::failed)?;
-        let entry = term.work.resources.entry(term, Mark { resource, lease: term.name().clone() }, kind)?;
+        let mark_of = |lease: &LeaseName| Mark { resource: resource.clone(), lease: lease.clone() };
+        let entry = term.work.resources.entry(term, mark_of(term.name()), kind)?;
+        let grants = term.claims().iter().map(|claim| &claim.grant);
+        let mut tokens: Vec<_> = grants.map(|grant| (mark_of(grant.name()), grant.fence())).collect();
+        tokens.sort_by(|(a, _), (b, _)| a.lease.cmp(&b.lease));
         let monitor = match (term.work.leadership(), &adapter) {
             (Some(leadership), Some(adapter)) => leadership.monitors.watch(
                 &entry.mark,
@@ -78,7 +84,14 @@ impl Link {
             ),
             _ => None,
         };
-        Ok(Arc::new(Self { term: term.clone(), entry, adapter, monitor, last_failure: Mutex::default() }))
+        Ok(Arc::new(Self {
+            term: term.clone(),
+            entry,
+            tokens,
+            adapter,
+            monitor,
+            last_failure: Mutex::default(),
+        }))
     }
 
     fn telemetry(&self) -> &ResourceTelemetry {
@@ -109,8 +122,20 @@ impl Link {
     pub(super) async fn wait_until_settled(&self) -> Result<(), FencedError> {
         // A loop that retries at once on a closed resource must not keep its thread.
         tokio::task::coop::consume_budget().await;
-        let doubts = *lock(&self.entry.doubts);
-        self.wait_for(|status| (status.settled >= doubts).then_some(())).await
+        // The term of each lease of the work can open the same name, and then has an entry of its own.
+        let other_marks = self.tokens.iter().map(|(mark, _)| mark).filter(|mark| *mark != self.mark());
+        let others = other_marks.filter_map(|mark| self.term.work.resources.get(mark));
+        let others: Vec<_> = others.map(|entry| (entry.doubt_count(), entry)).collect();
+
+        self.wait_for_doubts(&self.entry, self.entry.doubt_count()).await?;
+        for (count, entry) in others {
+            self.wait_for_doubts(&entry, count).await?;
+        }
+        Ok(())
+    }
+
+    async fn wait_for_doubts(&self, entry: &Entry, count: u64) -> Result<(), FencedError> {
+        self.wait_for(entry, |status| (status.settled >= count).then_some(())).await
     }
 
     pub(super) async fn start_actor(&self, spec: ChildSpec) -> Result<(), FencedError> {
@@ -126,23 +151,26 @@ impl Link {
     /// Returns the user's actor, and waits for it during a restart.
     pub(super) async fn running_actor(&self) -> Result<ActorCell, FencedError> {
         self.wait_until_settled().await?;
-        self.wait_for(|status| {
+        self.wait_for(&self.entry, |status| {
             status.actor.clone().filter(|actor| actor.get_status() <= ActorStatus::Running)
         })
         .await
     }
 
-    /// Waits until `find` gets a value from the keeper's status, and checks that the resource is still open.
-    async fn wait_for<T>(&self, find: impl Fn(&Status) -> Option<T>) -> Result<T, FencedError> {
-        let mut status = self.entry.status.clone();
+    /// Waits until `find` gets a value from the status of `entry`, and checks that the resource is still open.
+    async fn wait_for<T>(
+        &self,
+        entry: &Entry,
+        find: impl Fn(&Status) -> Option<T>,
+    ) -> Result<T, FencedError> {
+        let mut status = entry.status.clone();
         let found = async {
             loop {
                 self.check()?;
                 if let Some(value) = find(&status.borrow_and_update()) {
                     return Ok(value);
                 }
-                // If the channel is closed, the next check fails.
-                let _ = status.changed().await;
+                status.changed().await.map_err(|_| self.closed_error())?;
             }
         };
         tokio::select! {
@@ -192,6 +220,10 @@ impl Link {
 impl Keeping for Link {
     fn mark(&self) -> &Mark {
         &self.entry.mark
+    }
+
+    fn tokens(&self) -> &[(Mark, Fence)] {
+        &self.tokens
     }
 
     fn grant(&self) -> &Grant {
@@ -287,7 +319,16 @@ impl Keeping for Link {
 
     fn on_refusal(&self, mark: &Mark, stale: Stale) {
         self.entry.was_refused.store(true, Relaxed);
-        self.term.refused(mark, stale);
-        self.term.outranked(stale);
+        // A refusal names only a token, which several leases may have. Raising a counter is always safe.
+        let claims = self.term.claims().iter();
+        let mut refused: Vec<_> = claims.filter(|claim| claim.grant.fence() == stale.presented).collect();
+        if refused.is_empty() {
+            refused.push(&self.term.claim);
+        }
+        let lease = refused[0].grant.name().clone();
+        self.term.refused(&Mark { resource: mark.resource.clone(), lease }, stale);
+        for claim in refused {
+            claim.report_outranked(stale);
+        }
     }
 }

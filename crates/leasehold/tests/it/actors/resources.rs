@@ -139,8 +139,22 @@ async fn each_name_of_a_hold_has_its_own_mark() {
     for lease in ["l", "m"] {
         let access = guard.term().of(lease).unwrap().open("device", CannotSettle).await.unwrap();
         assert_eq!(access.mark().lease.as_str(), lease);
+        let leases = access.tokens().iter().map(|(mark, _)| mark.lease.as_str());
+        assert_eq!(Vec::from_iter(leases), ["l", "m"], "all handles lock the marks in one order");
     }
     guard.release().await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_read_waits_for_a_write_in_doubt_under_another_name_of_the_hold() {
+    let device = Device::default();
+    let guard = Stage::new().node("a").await.lease("l").and("m").acquire().await.unwrap();
+    let first = guard.term().open("device", device.clone()).await.unwrap();
+    let second = guard.term().of("m").unwrap().open("device", device.clone()).await.unwrap();
+    device.set_fault(Fault::LosesAnswers);
+    assert!(first.append(7).await.unwrap_err().is_unknown());
+    second.count().await.unwrap();
+    assert_eq!(device.records("l"), [7], "I34");
 }
 
 #[tokio::test(start_paused = true)]

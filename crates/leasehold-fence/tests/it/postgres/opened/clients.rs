@@ -37,14 +37,16 @@ macro_rules! either {
     };
 }
 
+pub(super) fn deadpool(url: &str, size: u8) -> postgres::Database<Object> {
+    let pool = Pool::builder(Manager::new(url.parse().unwrap(), NoTls)).max_size(size.into());
+    let db = postgres::Database::new(pool.build().unwrap(), async |pool| pool.get().await, |c| c);
+    db.discard_with(|connection| drop(Object::take(connection)))
+}
+
 impl Db {
     pub(super) fn new(adapter: Adapter, url: &str, size: u8) -> Self {
         match adapter {
-            Adapter::Tokio => {
-                let pool = Pool::builder(Manager::new(url.parse().unwrap(), NoTls)).max_size(size.into());
-                let db = postgres::Database::new(pool.build().unwrap(), async |pool| pool.get().await, |c| c);
-                Self::Tokio(db.discard_with(|connection| drop(Object::take(connection))))
-            }
+            Adapter::Tokio => Self::Tokio(deadpool(url, size)),
             #[cfg(feature = "sqlx")]
             Adapter::Sqlx => {
                 let pool = sqlx::postgres::PgPoolOptions::new().max_connections(size.into());

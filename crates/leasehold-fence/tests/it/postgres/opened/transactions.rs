@@ -5,14 +5,17 @@ use super::{
     stage::{LEASE, RECORDS, Stage, acquire, url},
 };
 use crate::postgres::support::{Adapter, within};
-use leasehold::FencedError;
+use futures_util::future::join_all;
+use leasehold::{BoxError, FencedError};
 use leasehold_fence::postgres::Isolation;
 use leasehold_testkit::{
     postgres::{PgBouncer, PoolMode, Postgres},
     run_cases,
+    steps::TTL,
 };
-use std::time::Duration;
+use std::{error::Error, iter::successors, time::Duration};
 use tokio::time::timeout;
+use tokio_postgres::error::SqlState;
 
 on_each_client!(every_case_holds);
 
@@ -24,6 +27,7 @@ async fn every_case_holds(adapter: Adapter) {
         a_transaction_that_its_user_has_ended_has_an_unknown_outcome(stage().await),
         a_dropped_begin_leaves_no_transaction_in_the_pool(stage().await),
         a_serialization_failure_is_a_certain_failure(stage().await),
+        no_increment_is_lost_in_a_database_whose_default_is_higher(stage().await),
         the_idle_limit_is_about_the_ttl_unless_the_session_has_a_lower_one(stage().await),
         a_table_that_is_guarded_for_one_lease_gets_the_token(stage().await),
         a_fence_costs_at_most_one_round_trip(stage().await),
@@ -84,9 +88,53 @@ async fn a_serialization_failure_is_a_certain_failure(stage: Stage<'_>) {
     }
     first.commit().await.unwrap();
     let error = second.commit().await.unwrap_err();
-    assert!(!error.is_unknown() && error.to_string().contains("40001"), "{error}");
+    assert!(!error.is_unknown() && is_serialization_failure(&error), "{error}");
+    assert_eq!(format!("{error:?}").matches("could not serialize").count(), 1, "{error:?}");
     ledger.append(0).await.unwrap();
     assert_eq!(stage.server.sql(RECORDS), "1 2");
+}
+
+/// Looks for the client's own error among the causes, as users' loops do.
+fn is_serialization_failure(error: &(dyn Error + 'static)) -> bool {
+    successors(Some(error), |&error| error.source()).any(|cause| {
+        #[cfg(feature = "sqlx")]
+        if let Some(sqlx::Error::Database(error)) = cause.downcast_ref() {
+            return error.code().as_deref() == Some("40001");
+        }
+        let error = cause.downcast_ref::<tokio_postgres::Error>();
+        error.and_then(|error| error.code()) == Some(&SqlState::T_R_SERIALIZATION_FAILURE)
+    })
+}
+
+async fn no_increment_is_lost_in_a_database_whose_default_is_higher(stage: Stage<'_>) {
+    stage.server.sql("CREATE TABLE total (n int); GRANT ALL ON total TO PUBLIC");
+    for level in ["repeatable read", "serializable"] {
+        stage.server.sql(&format!(
+            "TRUNCATE total; INSERT INTO total VALUES (0);
+             ALTER ROLE app SET default_transaction_isolation = '{level}'"
+        ));
+        let db = stage.pool(4);
+        let shard = async |number| {
+            let guard = stage.node.lease(format!("shard/{number}")).ttl(TTL).acquire().await.unwrap();
+            let ledger = db.open(guard.term()).await.unwrap();
+            let increment = async || {
+                let mut tx = ledger.begin().await?;
+                let total: u32 = tx.sql("SELECT n FROM total").await?.parse()?;
+                tx.sql(&format!("UPDATE total SET n = {}", total + 1)).await?;
+                Ok::<_, BoxError>(tx.commit().await?)
+            };
+            for _ in 0..100 {
+                while let Err(error) = increment().await {
+                    assert!(is_serialization_failure(&*error), "{error}");
+                }
+            }
+            let mut lowered = ledger.begin_with(Isolation::ReadCommitted).await.unwrap();
+            assert_eq!(lowered.sql("SHOW transaction_isolation").await.unwrap(), "read committed");
+            guard.release().await.unwrap();
+        };
+        join_all((0..4).map(shard)).await;
+        assert_eq!(stage.server.sql("SELECT n FROM total"), "400", "{level}");
+    }
 }
 
 async fn the_idle_limit_is_about_the_ttl_unless_the_session_has_a_lower_one(stage: Stage<'_>) {
