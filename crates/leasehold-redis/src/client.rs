@@ -88,7 +88,7 @@ struct Inner {
     batcher: Batcher<Arc<Request>, batch::BatchOutcome>,
     replicas: WaitPool,
     sentinels: watch::Sender<Sentinels>,
-    /// The most replicas that the primary has shown since most sentinels last confirmed it.
+    /// The most replicas that the primary has shown since enough sentinels last confirmed it.
     most_replicas: AtomicU32,
     shards: Shards,
     // A std mutex, because it is never held across an await.

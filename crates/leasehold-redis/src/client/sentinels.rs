@@ -7,8 +7,9 @@
 //! failover knows of it before the promotion.
 //!
 //! The sentinels that answer may be cut off together with the primary, while the others replace it. So a write
-//! also needs evidence: the word of most sentinels, or else a [`confirmation`] of the replicas. Either is
-//! enough, so that the loss of only the sentinels, or of only the replicas, ends no lease.
+//! also needs evidence: the word of so many sentinels that the others cannot elect a leader for a failover,
+//! or else a [`confirmation`] of the replicas. Either is enough, so that the loss of only the sentinels, or of
+//! only the replicas, ends no lease.
 //!
 //! A *round* is one query to every sentinel that has not just failed. Concurrent callers share a round, so
 //! this process has at most one query in flight for each sentinel.
@@ -44,8 +45,8 @@ use view::{Role, View};
 
 /// The longest wait for one sentinel while others answer.
 const MAX_SENTINEL_WAIT: Duration = Duration::from_secs(3);
-/// How long further sentinels may take to complete a majority, before the replicas are asked as well.
-const MAJORITY_HEAD_START: Duration = Duration::from_millis(100);
+/// How long further sentinels may take to complete the evidence, before the replicas are asked as well.
+const SENTINELS_HEAD_START: Duration = Duration::from_millis(100);
 /// The pause between two rounds while a replica is being promoted.
 const PROMOTION_POLL_INTERVAL: Duration = Duration::from_millis(25);
 /// How long to wait before querying a sentinel again after a failure.
@@ -73,6 +74,8 @@ struct Sentinel {
     /// The latest answer; `None` if the sentinel has not answered yet, has failed since, or does not know the
     /// name.
     view: Option<View>,
+    /// How many sentinels this one knew at its latest answer, including itself. It is kept after a failure.
+    sentinel_count: usize,
     /// Set if the latest query has failed.
     failure: Option<Failure>,
     /// Whether an answer is late. The sentinel is then asked, but not waited for, until it answers again.
@@ -87,7 +90,7 @@ struct Sentinel {
 /// Whether an answer counts, and why.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Verdict {
-    /// Most sentinels confirm its server, or it needs no evidence.
+    /// Enough sentinels confirm its server, or it needs no evidence.
     Current,
     /// All replicas have the writes of its connection. That says nothing about those of another connection.
     Replicated,
@@ -109,6 +112,9 @@ impl Sentinel {
 
     fn record_answer(&mut self, round: u64, view: Option<View>, connection: Connection) {
         self.round = round;
+        if let Some(view) = &view {
+            self.sentinel_count = view.sentinel_count;
+        }
         self.view = view;
         self.connection = Some(connection);
         self.failure = None;
@@ -141,6 +147,7 @@ impl Sentinels {
             host,
             round: 0,
             view: None,
+            sentinel_count: 0,
             failure: None,
             is_late: false,
             answer_time: Duration::ZERO,
@@ -168,14 +175,21 @@ impl Sentinels {
         self.members.iter().all(|member| member.round >= round)
     }
 
-    /// Whether most sentinels have answered `round`, and do not suspect the primary. A failover needs the votes
-    /// of most sentinels, so one of these would have taken part in it.
-    fn has_majority(&self, round: u64) -> bool {
+    /// Whether enough sentinels have answered `round`, and do not suspect the primary. A failover needs the votes
+    /// of more than half of all sentinels, whatever the quorum. So half of them are enough, because one of these
+    /// would have taken part in it.
+    ///
+    /// A higher quorum is not relied on, because each sentinel has its own.
+    fn confirms_primary(&self, round: u64) -> bool {
         let views = self.views();
         let answers = self.members.iter().filter(|member| member.round >= round);
         let votes =
             answers.filter_map(|member| member.view.as_ref()).filter(|view| !view.suspects_primary(&views));
-        votes.count() > self.members.len() / 2
+        let vote_count = votes.count();
+        // Exactly half of the address is too few if it lacks a sentinel, which could vote with the other half.
+        let known_count = self.members.iter().map(|member| member.sentinel_count).max().unwrap_or(0);
+        let listed_count = self.members.len();
+        2 * vote_count > listed_count || 2 * vote_count >= listed_count.max(known_count)
     }
 
     /// Returns why no primary is known. In order of preference: a login was denied, the sentinels that
@@ -291,26 +305,26 @@ impl Client {
 
     /// Waits for evidence that the server of `connection` was still the primary when `round` began.
     async fn gather_evidence(&self, connection: &Connection, round: u64) -> Result<Verdict, DriverError> {
-        let has_majority = || {
-            let has_majority = self.inner.sentinels.borrow().has_majority(round);
-            if has_majority {
+        let is_confirmed = || {
+            let is_confirmed = self.inner.sentinels.borrow().confirms_primary(round);
+            if is_confirmed {
                 self.inner.most_replicas.store(0, Relaxed);
             }
-            has_majority
+            is_confirmed
         };
         // Slow sentinels answer at about the same time, and a `WAIT` for a dead replica blocks the connection.
-        let is_decided = |state: &Sentinels| state.has_majority(round) || state.have_all_finished(round);
-        self.wait_until(MAJORITY_HEAD_START, is_decided).await;
-        if has_majority() {
+        let is_decided = |state: &Sentinels| state.confirms_primary(round) || state.have_all_finished(round);
+        self.wait_until(SENTINELS_HEAD_START, is_decided).await;
+        if is_confirmed() {
             return Ok(Verdict::Current);
         }
         // The missing sentinels may only be slow.
-        let late_majority = async {
+        let by_late_sentinels = async {
             self.wait_until(self.config().limits.response(), is_decided).await;
-            if has_majority() { Ok(Verdict::Current) } else { Err(()) }
+            if is_confirmed() { Ok(Verdict::Current) } else { Err(()) }
         };
         let by_replicas = async { self.confirm_by_replicas(connection).await.map(|()| Verdict::Replicated) };
-        either_ok(by_replicas, late_majority).await
+        either_ok(by_replicas, by_late_sentinels).await
     }
 
     /// Whether the sentinels have chosen a primary other than `server`. If so, drops the connections to it.

@@ -135,6 +135,45 @@ async fn without_most_sentinels_a_renewal_counts_only_if_all_replicas_confirm_it
     keep(&store, &claim).await;
 }
 
+/// A failover needs the votes of both sentinels, so the word of one is enough.
+#[tokio::test]
+async fn leases_go_on_when_the_replicas_host_of_two_is_shut_down() {
+    let mut sentinels = Sentinels::start_pair().await.unwrap();
+    let store = open(&sentinels.url()).await;
+    let claim = win(&store, "job").await.claim;
+    sentinels.servers[1].kill().await;
+    sentinels.sentinels[1].kill().await;
+
+    let answer = renew(&store, &claim).await;
+    assert!(matches!(answer, Renew::Renewed { .. }), "{answer:?}");
+    round(&store, "new").await;
+    round(&open(&sentinels.url()).await, "newcomer").await;
+}
+
+/// The sentinel that the address lacks could elect the lost one, or be elected by it.
+#[tokio::test]
+async fn half_of_the_address_is_too_few_if_there_are_further_sentinels() {
+    let mut sentinels = Sentinels::start_manual(false).await.unwrap();
+    let (first, second) = (sentinels.sentinels[0].addr(), sentinels.sentinels[1].addr());
+    let store = open(&format!("redis+sentinel://{first},{second}/main")).await;
+    let claim = win(&store, "job").await.claim;
+    eventually("both sentinels have answered", async || {
+        store.diagnose().await.unwrap().iter().all(|finding| finding.code != "sentinel-unusable")
+    })
+    .await;
+    for lost in 1..3 {
+        sentinels.servers[lost].pause();
+        sentinels.sentinels[lost].kill().await;
+    }
+    let answer = renew(&store, &claim).await;
+    assert!(matches!(answer, Renew::Unknown(_)), "I3: {answer:?}");
+
+    // The sentinel forgets its peers, as one does that restarts without its file.
+    sentinels.sentinels[0].cli(&["SENTINEL", "RESET", Sentinels::MASTER]);
+    let answer = renew(&store, &claim).await;
+    assert!(matches!(answer, Renew::Unknown(_)), "I3: {answer:?}");
+}
+
 /// Since Redis 7.2, `WAIT` counts even silent replicas at once if its connection has written nothing.
 #[tokio::test]
 async fn replicas_do_not_confirm_a_repeat_that_only_finds_its_first_try() {

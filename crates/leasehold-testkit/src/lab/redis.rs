@@ -104,6 +104,23 @@ impl<'a> Sentinels<'a> {
         send(self.lab, host, SERVER_PORT, args)
     }
 
+    /// Sets how many sentinels must agree that the primary is down. At first, that is more than half.
+    ///
+    /// # Panics
+    /// If a sentinel does not accept it.
+    pub fn set_quorum(&self, quorum: usize) {
+        for host in &self.sentinels {
+            let command = ["SENTINEL", "SET", MASTER, "quorum", &quorum.to_string()];
+            assert_eq!(send(self.lab, host, SENTINEL_PORT, &command).expect("a sentinel").text(), "OK");
+        }
+    }
+
+    /// Returns whether the sentinel on a host seeks votes for a failover, or leads one.
+    #[must_use]
+    pub fn is_failing_over(&self, sentinel: &str) -> bool {
+        self.state_at(sentinel).is_some_and(|state| state.text().contains("failover_in_progress"))
+    }
+
     /// Returns the host that the sentinel on `sentinel` names as the primary, if that sentinel answers.
     #[must_use]
     pub fn primary_named_by(&self, sentinel: &str) -> Option<&str> {

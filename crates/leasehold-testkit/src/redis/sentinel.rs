@@ -5,8 +5,8 @@ use crate::{server::StartError, steps::eventually};
 use std::net::SocketAddr;
 use tempfile::TempDir;
 
-const REPLICAS: u8 = 2;
-const SENTINELS: u8 = 3;
+/// How many servers a deployment usually has, and how many sentinels.
+const HOSTS: usize = 3;
 /// How many sentinels must agree that the primary is down.
 const QUORUM: u8 = 2;
 
@@ -24,12 +24,13 @@ const QUICK_TIMEOUTS: Timeouts = Timeouts { down_after_ms: 500, failover_ms: 2_0
 /// Ten minutes, so that a failover happens only when the test asks for one.
 const MANUAL_TIMEOUTS: Timeouts = Timeouts { down_after_ms: 600_000, failover_ms: 600_000 };
 
-/// A Redis Sentinel deployment: a primary, two replicas and three sentinels. Dropping it kills all of them.
+/// A Redis Sentinel deployment: a primary, its replicas, and as many sentinels as servers. Dropping it kills
+/// all of them.
 #[derive(Debug)]
 pub struct Sentinels {
     /// The servers; the first one began as the primary.
     pub servers: Vec<RedisServer>,
-    /// Three sentinels.
+    /// The sentinels.
     pub sentinels: Vec<RedisServer>,
     tls: Option<Tls>,
 }
@@ -71,7 +72,7 @@ impl Sentinels {
     /// # Panics
     /// If they do not find each other within [`PATIENCE`](crate::steps::PATIENCE).
     pub async fn start() -> Result<Self, StartError> {
-        Self::start_with(None, QUICK_TIMEOUTS).await
+        Self::start_with(HOSTS, None, QUICK_TIMEOUTS).await
     }
 
     /// Like [`Self::start`], but with TLS among the servers and for clients with a certificate. The plain
@@ -83,7 +84,7 @@ impl Sentinels {
     /// # Panics
     /// As [`Self::start`].
     pub async fn start_with_tls() -> Result<Self, StartError> {
-        Self::start_with(Some(Tls::generate()?), QUICK_TIMEOUTS).await
+        Self::start_with(HOSTS, Some(Tls::generate()?), QUICK_TIMEOUTS).await
     }
 
     /// Like [`Self::start`], but with timeouts so long that only [`Self::fail_over`] changes the primary,
@@ -96,10 +97,21 @@ impl Sentinels {
     /// As [`Self::start`].
     pub async fn start_manual(tls: bool) -> Result<Self, StartError> {
         let tls_setup = if tls { Some(Tls::generate()?) } else { None };
-        Self::start_with(tls_setup, MANUAL_TIMEOUTS).await
+        Self::start_with(HOSTS, tls_setup, MANUAL_TIMEOUTS).await
     }
 
-    async fn start_with(mut tls: Option<Tls>, timeouts: Timeouts) -> Result<Self, StartError> {
+    /// Like [`Self::start_manual`] without TLS, but with one replica and two sentinels, as on two hosts.
+    ///
+    /// # Errors
+    /// [`StartError`] if a server or a sentinel did not start.
+    ///
+    /// # Panics
+    /// As [`Self::start`].
+    pub async fn start_pair() -> Result<Self, StartError> {
+        Self::start_with(2, None, MANUAL_TIMEOUTS).await
+    }
+
+    async fn start_with(hosts: usize, mut tls: Option<Tls>, timeouts: Timeouts) -> Result<Self, StartError> {
         let mut with_tls = |builder: Redis| match &mut tls {
             Some(tls) => tls.add(builder),
             None => Ok(builder),
@@ -107,13 +119,13 @@ impl Sentinels {
 
         let mut servers = vec![with_tls(Redis::new())?.start().await?];
         let mut primary = servers[0].addr();
-        for _ in 0..REPLICAS {
+        for _ in 1..hosts {
             let replica = with_tls(Redis::new())?;
             servers.push(replica.start().await?);
         }
 
         let mut sentinel_builders = Vec::new();
-        for _ in 0..SENTINELS {
+        for _ in 0..hosts {
             sentinel_builders.push(with_tls(Redis::new())?);
         }
 
@@ -132,7 +144,7 @@ impl Sentinels {
 
         let deployment = Self { servers, sentinels, tls };
         eventually("sentinels and replicas know each other", async || {
-            deployment.sentinels.iter().all(Self::knows_all_peers)
+            deployment.sentinels.iter().all(|sentinel| Self::knows_all_peers(sentinel, hosts - 1))
         })
         .await;
         Ok(deployment)
@@ -145,10 +157,11 @@ impl Sentinels {
             // Write the setting to the configuration file, so that it survives a restart.
             replica.cli(&["CONFIG", "REWRITE"]);
         }
+        let replicas = (servers.len() - 1).to_string();
         eventually("the replicas follow", async || {
             // `WAIT` blocks for at most 1 ms here, and returns how many replicas are up to date.
-            let acknowledgements = servers[0].cli(&["WAIT", &REPLICAS.to_string(), "1"]).number();
-            acknowledgements == Some(i64::from(REPLICAS))
+            let acknowledgements = servers[0].cli(&["WAIT", &replicas, "1"]).number();
+            acknowledgements.is_some_and(|count| count.to_string() == replicas)
         })
         .await;
     }
@@ -171,11 +184,11 @@ impl Sentinels {
         Ok(sentinel)
     }
 
-    /// Returns whether a sentinel has discovered all replicas and all other sentinels.
-    fn knows_all_peers(sentinel: &RedisServer) -> bool {
+    /// Returns whether a sentinel has discovered `count` replicas, and as many other sentinels.
+    fn knows_all_peers(sentinel: &RedisServer, count: usize) -> bool {
         let read_field = |field| sentinel.cli(&["SENTINEL", "MASTER", Self::MASTER]).field(field);
-        read_field("num-slaves") == Some(REPLICAS.to_string())
-            && read_field("num-other-sentinels") == Some((SENTINELS - 1).to_string())
+        read_field("num-slaves") == Some(count.to_string())
+            && read_field("num-other-sentinels") == Some(count.to_string())
     }
 
     /// Returns the URL of a store that uses these sentinels.

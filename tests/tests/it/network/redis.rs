@@ -10,6 +10,7 @@ use leasehold_tests::{History, Site};
 use std::time::Duration;
 
 const SERVERS: [&str; 3] = ["r1", "r2", "r3"];
+const FOUR_SERVERS: [&str; 4] = ["r1", "r2", "r3", "r4"];
 const SENTINELS: [&str; 3] = ["s1", "s2", "s3"];
 const TTL: Duration = Duration::from_secs(10);
 /// A failover takes 4 to 6 s, which is well within half of this ttl.
@@ -46,8 +47,58 @@ fn extended_real_deadline_a_primary_that_is_cut_off_with_one_of_its_replicas_ren
     });
 }
 
-fn service_goes_on_without(lab: &Lab, hosts: &[&str]) {
-    let site = Site::at(Sentinels::start_apart(lab, &SERVERS, &SENTINELS).url(), REPLICA);
+#[test]
+fn extended_real_deadline_a_primary_that_is_cut_off_with_one_of_four_sentinels_renews_nothing() {
+    lab::run(|lab| a_cut_off_zone_has_no_leader(lab, Sentinels::start(lab, &FOUR_SERVERS).url(), &["r1"]));
+}
+
+/// The sentinel in the zone is half of the address, but the two others can elect one of them.
+#[test]
+fn extended_real_deadline_a_primary_that_is_cut_off_with_one_of_two_listed_sentinels_renews_nothing() {
+    lab::run(|lab| {
+        let url = Sentinels::start(lab, &SERVERS).url().replace(",r3", "");
+        a_cut_off_zone_has_no_leader(lab, url, &["r1"]);
+    });
+}
+
+/// Cuts the hosts into halves, each with a candidate. The half without the primary has the quorum, and attempts a failover.
+fn only_the_primarys_half_leads(lab: &Lab, hosts: &[&str]) {
+    let sentinels = Sentinels::start(lab, hosts);
+    sentinels.set_quorum(1);
+    let site = Site::at(sentinels.url(), REPLICA);
+    lab.add_host("a");
+    lab.add_host("b");
+    let mut leader = candidate(lab, "a", &site, TTL);
+    leader.acquired();
+    let mut successor = candidate(lab, "b", &site, TTL);
+    successor.campaigning();
+
+    let (near, far) = hosts.split_at(hosts.len() / 2);
+    lab.isolate(&[near, &["a"]].concat());
+    blocking_eventually("a failover is attempted", || far.iter().any(|host| sentinels.is_failing_over(host)));
+    assert!(keeps_its_lease(&leader, History::now(), TTL * 2), "{}", leader.complaints());
+    assert!(far.iter().all(|host| sentinels.primary_named_by(host) == Some("r1")));
+    assert!(!successor.leads(), "I3");
+
+    // The far half may still get its votes now, and replace the primary.
+    lab.heal();
+    leader.stop();
+    successor.acquired();
+    assert_terms_follow_each_other(&work_of([&leader, &successor]));
+}
+
+#[test]
+fn extended_real_deadline_a_partition_between_two_sentinels_costs_no_lease() {
+    lab::run(|lab| only_the_primarys_half_leads(lab, &SERVERS[..2]));
+}
+
+#[test]
+fn extended_real_deadline_a_partition_of_four_sentinels_into_halves_costs_no_lease() {
+    lab::run(|lab| only_the_primarys_half_leads(lab, &FOUR_SERVERS));
+}
+
+fn service_goes_on_without(lab: &Lab, sentinels: &Sentinels<'_>, hosts: &[&str]) {
+    let site = Site::at(sentinels.url(), REPLICA);
     lab.add_host("a");
     lab.add_host("b");
     let mut leader = candidate(lab, "a", &site, TTL);
@@ -65,12 +116,26 @@ fn service_goes_on_without(lab: &Lab, hosts: &[&str]) {
 
 #[test]
 fn extended_real_deadline_the_loss_of_all_sentinels_costs_no_lease() {
-    lab::run(|lab| service_goes_on_without(lab, &SENTINELS));
+    lab::run(|lab| {
+        service_goes_on_without(lab, &Sentinels::start_apart(lab, &SERVERS, &SENTINELS), &SENTINELS)
+    });
 }
 
 #[test]
 fn extended_real_deadline_the_loss_of_all_replicas_costs_no_lease() {
-    lab::run(|lab| service_goes_on_without(lab, &SERVERS[1..]));
+    lab::run(|lab| {
+        service_goes_on_without(lab, &Sentinels::start_apart(lab, &SERVERS, &SENTINELS), &SERVERS[1..])
+    });
+}
+
+#[test]
+fn extended_real_deadline_the_loss_of_one_host_of_two_with_sentinels_costs_no_lease() {
+    lab::run(|lab| service_goes_on_without(lab, &Sentinels::start(lab, &SERVERS[..2]), &["r2"]));
+}
+
+#[test]
+fn extended_real_deadline_the_loss_of_two_hosts_of_four_with_sentinels_costs_no_lease() {
+    lab::run(|lab| service_goes_on_without(lab, &Sentinels::start(lab, &FOUR_SERVERS), &["r3", "r4"]));
 }
 
 /// Lets the primary `r1` lose power, while six leaders renew at moments that are spread over their interval.

@@ -110,6 +110,6 @@ pub(super) async fn count_replicas(server: &mut Connection) -> Result<Option<u32
 /// replicas do not.
 fn unconfirmed(problem: &str) -> DriverError {
     DriverError::unknown(StoreErrorKind::Unreachable).because(format!(
-        "the primary may be cut off and replaced: most sentinels of the address do not confirm it, and {problem}"
+        "the primary may be cut off and replaced: too few sentinels of the address confirm it, and {problem}"
     ))
 }
