@@ -72,7 +72,9 @@ impl Admission {
         start: Start,
     ) -> BacklogEntry {
         let mut state = lock(&self.state);
-        let (caller_id, lane_age) = state.backlog.push(Instant::now(), lane, queue, start);
+        let now = Instant::now();
+        state.restart_lanes_in_stall(now);
+        let (caller_id, lane_age) = state.backlog.push(now, lane, queue, start);
         if !state.has_task {
             state.has_task = true;
             spawn_on(runtime, self.clone().serve_backlog());
@@ -224,7 +226,7 @@ impl Drop for Permit {
 pub(crate) struct BacklogEntry {
     admission: Arc<Admission>,
     caller_id: CallerId,
-    /// For how long the caller's lane had not been empty when it came.
+    /// For how long the caller's lane had been neither empty nor stalled when it came.
     pub(crate) lane_age: Duration,
 }
 

@@ -100,7 +100,7 @@ impl Backlog {
         self.lanes.is_empty()
     }
 
-    /// Adds a caller. Returns its id, and for how long its lane has not been empty.
+    /// Adds a caller. Returns its id, and the age of its lane: the time since that was empty or restarted.
     pub(super) fn push(
         &mut self,
         now: Instant,
@@ -122,6 +122,13 @@ impl Backlog {
             self.lanes.entry(lane).or_insert(Line { callers: BTreeMap::new(), since: now, patience: None });
         line.callers.insert(id.number, Caller { since: now, queue, start });
         (id, now - line.since)
+    }
+
+    /// Makes the age of all lanes count from `now`.
+    pub(super) fn restart_lanes(&mut self, now: Instant) {
+        for line in self.lanes.values_mut() {
+            line.since = now;
+        }
     }
 
     /// Removes a caller that gives up. Does nothing if it has been started.

@@ -27,6 +27,9 @@ const MAX_PATIENCE: Duration = Duration::from_secs(10);
 /// For this long, an admitted caller counts as a request in flight, so that a burst is not admitted at once.
 /// The reservation expires because a hold may never make a request.
 const RESERVATION_TIMEOUT: Duration = Duration::from_millis(20);
+/// The store stands still if no request has ended for this long, and for [`STALL_LATENCY_FACTOR`] latencies.
+const MIN_STALL: Duration = Duration::from_secs(1);
+const STALL_LATENCY_FACTOR: u32 = 4;
 /// An answer is *wasted* if it arrives after its caller has given up. It adds this much to
 /// `State::waste_score`, and any other answer subtracts one.
 const WASTED_ANSWER_PENALTY: u32 = 4;
@@ -126,12 +129,24 @@ impl State {
         }
     }
 
-    fn has_room(&self, now: Instant, requests: usize) -> bool {
-        let silence = match self.last_progress {
+    /// Returns for how long requests have been in flight while none has ended.
+    fn silence(&self, now: Instant) -> Duration {
+        match self.last_progress {
             Some(at) if self.window.len() > 0 => now - at,
             _ => Duration::ZERO,
-        };
-        self.in_flight < MAX_LIMIT && self.limit.allows(requests, silence)
+        }
+    }
+
+    fn has_room(&self, now: Instant, requests: usize) -> bool {
+        self.in_flight < MAX_LIMIT && self.limit.allows(requests, self.silence(now))
+    }
+
+    /// Callers leave an old lane early, because it shows a lasting overload. A store that stands still, as in
+    /// a failover, may have room for all of them afterwards. So a stall restarts the age of the lanes.
+    pub(super) fn restart_lanes_in_stall(&mut self, now: Instant) {
+        if self.silence(now) > MIN_STALL.max(self.limit.latency() * STALL_LATENCY_FACTOR) {
+            self.backlog.restart_lanes(now);
+        }
     }
 
     /// Returns whether a request of [`Class::Hold`] may go. One may even below a limit of one.
@@ -268,6 +283,7 @@ impl State {
 
     pub(super) fn on_end(&mut self, now: Instant, sent: Sent, verdict: Verdict) {
         debug_assert!(self.in_flight > 0, "a request has ended twice");
+        self.restart_lanes_in_stall(now);
         self.in_flight -= 1;
         self.last_progress = Some(now);
         let has_succeeded = matches!(verdict, Verdict::Granted | Verdict::NotGranted);

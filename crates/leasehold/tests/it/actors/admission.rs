@@ -258,3 +258,30 @@ async fn a_store_that_becomes_slow_for_everybody_still_serves_every_caller() {
         assert_eq!(failed, 0, "{latency:?}");
     }
 }
+
+/// Returns how many tries fail at a store that has room, and stands still once.
+async fn failed_tries_beside_a_stall(latency: Duration, interval: Duration, stall: Duration) -> usize {
+    let stage = Stage::new();
+    let node = stage.node("a").await;
+    let stall_begins = Instant::now() + 20 * SECOND;
+    let stall_ends = stall_begins + stall;
+    let mut tries = Vec::new();
+    while Instant::now() < stall_ends + 10 * SECOND {
+        let now = Instant::now();
+        let delay = if now < stall_begins { Duration::ZERO } else { stall_ends - now };
+        stage.faults.everything(&Fault::Slow(latency + delay));
+        let lease = node.lease(format!("order/{}", tries.len())).try_once();
+        tries.push(tokio::spawn(async { lease.hold_scoped(|_| async { ok(()) }).await.map(drop) }));
+        sleep(interval).await;
+    }
+    join_all(tries).await.into_iter().filter(|call| !matches!(call, Ok(Ok(())))).count()
+}
+
+#[tokio::test(start_paused = true)]
+#[ignore = "takes long"]
+async fn a_stall_of_the_store_does_not_count_as_overload() {
+    let far = failed_tries_beside_a_stall(150 * MS, 20 * MS, 3 * SECOND).await;
+    // Of these, the first ones have waited for longer than any try does.
+    let near = failed_tries_beside_a_stall(MS, 50 * MS, 7 * SECOND).await;
+    assert!(far == 0 && near <= 6, "{far} and {near} tries have failed");
+}
