@@ -37,5 +37,6 @@ mod redis_writes;
 mod retirement;
 mod seeds;
 mod testing;
+mod transfers;
 mod webhooks;
 mod worker_on_sqlite;

@@ -93,10 +93,17 @@ pub(super) async fn under_each_fault_with(
 ///
 /// It has a store of its own. So like a paused process, it never notices that its successor has the lease.
 pub(super) async fn next_node(lease: &str) -> Node {
+    next_node_of(&[lease]).await
+}
+
+/// Like [`next_node`], for several leases.
+pub(super) async fn next_node_of(leases: &[&str]) -> Node {
     static FLOOR: AtomicU64 = AtomicU64::new(10);
     let floor = Fence::new(FLOOR.fetch_add(10, Ordering::Relaxed)).unwrap();
     let node = Node::connect("memory:").await.unwrap();
-    node.store().raise_counter(&lease.try_into().unwrap(), floor, None).await.unwrap();
+    for &lease in leases {
+        node.store().raise_counter(&lease.try_into().unwrap(), floor, None).await.unwrap();
+    }
     node
 }
 
