@@ -50,6 +50,8 @@ pub trait Resource: Send + Sync + 'static {
     /// # Errors
     /// While this returns `Unknown` or stays silent, the replica leaves its work to those that reach the
     /// resource. Any other result counts as an answer. The default succeeds, and so never moves work.
+    ///
+    /// So also return `Unknown` if the server answers, but refuses this replica, as after a failed login.
     fn probe(&self) -> impl Future<Output = Result<(), FencedError>> + Send {
         async { Ok(()) }
     }
@@ -82,6 +84,11 @@ pub trait Keeping: Send + Sync {
     fn on_doubt(self: Arc<Self>, request: u64);
 
     fn on_result(&self, result: Result<(), &FencedError>);
+
+    /// See [`Access::own_step`].
+    fn on_own_failure(&self, error: &FencedError);
+
+    fn opened_at(&self) -> Instant;
 
     /// Records the end of a write for the trace of a handoff.
     fn on_write(&self, sent_at: Instant, outcome: &'static str);
@@ -170,6 +177,25 @@ impl Access {
             }
             self.0.back_off(failures).await;
         }
+    }
+
+    /// Passes on the result of a step in which none of the user's statements has run, such as `begin`. If such
+    /// steps keep failing, the replica is unfit, whatever its probes say.
+    #[doc(hidden)]
+    pub fn own_step<T>(&self, result: Result<T, FencedError>) -> Result<T, FencedError> {
+        if let Err(error @ FencedError::Failed(_)) = &result
+            && self.0.check().is_ok()
+        {
+            self.0.on_own_failure(error);
+        }
+        result
+    }
+
+    /// Returns when the call of `Term::open` began, which may make many attempts.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn opened_at(&self) -> Instant {
+        self.0.opened_at()
     }
 
     fn report<T>(&self, result: Result<T, FencedError>) -> Result<T, FencedError> {

@@ -467,6 +467,7 @@ fn register_certificate_gauges(meter: &Meter) -> Listeners {
 fn register_fault_gauges(meter: &Meter, positions: &Arc<Positions>, groups: &Groups, listeners: &Listeners) {
     let groups = groups.clone();
     let listeners = listeners.clone();
+    let candidates = positions.clone();
     meter
         .u64_observable_gauge("leasehold.unfit")
         .with_description("1 while this replica is unfit to lead for this cause, else 0.")
@@ -477,6 +478,9 @@ fn register_fault_gauges(meter: &Meter, positions: &Arc<Positions>, groups: &Gro
             for group in groups.gauges().values() {
                 observe(group.labels.clone(), "database", group.lacks_database);
                 observe(group.labels.clone(), "warm-up", group.fails_warm_ups);
+            }
+            for labels in candidates.candidates_without_resource() {
+                observe(labels, "database", true);
             }
             for listener in listeners.lock().values() {
                 for cause in ["certificate", "address"] {

@@ -149,6 +149,9 @@ impl Meter {
             Measurement::Obstructed { lease, replica, by, .. } => {
                 self.positions.set_obstacle((lease, replica), *by);
             }
+            &Measurement::ResourceHealth { lease, replica, resource, is_usable, .. } => {
+                self.positions.set_resource_health((lease, replica), resource, is_usable);
+            }
             Measurement::Left { lease, replica } => self.positions.leave((lease, replica)),
             &Measurement::SharedHolds { lease, change, .. } => {
                 catalogue.shared_holds.add(lease, self.lease_labels.dedicated(lease.as_str()), change);

@@ -104,6 +104,10 @@ impl Page {
             restart_may_help |= may_clear_on_restart(&obstacle);
             let _ = writeln!(text, "cannot campaign for {lease}: {cause}");
         }
+        // All replicas may share this fault, so it does not fail the probe.
+        for resource in self.positions.unusable_resources() {
+            let _ = writeln!(text, "cannot use the resource {resource}; the log has the cause");
+        }
 
         // A failed reload of the crontab is reported, but does not fail the probe: a restart would fail on
         // the same file, and end the jobs that still run.

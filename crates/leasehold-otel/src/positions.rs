@@ -5,12 +5,12 @@
 //! replica leads one lease.
 
 use leasehold::{
-    LeaseName, ReplicaId,
+    LeaseName, ReplicaId, ResourceName,
     store::{Clock, Moment, campaign::Obstacle, sync::lock},
 };
 use opentelemetry::KeyValue;
 use std::{
-    collections::{HashMap, HashSet},
+    collections::{BTreeSet, HashMap, HashSet},
     sync::{Arc, Mutex},
     time::Duration,
 };
@@ -35,6 +35,8 @@ struct State {
     unlabelled: HashMap<Key, Term>,
     /// What keeps each replica from campaigning for a lease.
     obstacles: HashMap<Key, Obstacle>,
+    /// The opened resources that make a replica unfit.
+    unusable: HashSet<(Key, ResourceName)>,
     /// The metric label and the last reported ttl of each lease.
     ttls: HashMap<LeaseName, (KeyValue, Duration)>,
 }
@@ -193,6 +195,32 @@ impl Positions {
             .iter()
             .map(|((lease, _), obstacle)| (lease.clone(), obstacle.clone()))
             .collect()
+    }
+
+    pub(crate) fn set_resource_health(
+        &self,
+        (lease, replica): (&LeaseName, &ReplicaId),
+        resource: &ResourceName,
+        is_usable: bool,
+    ) {
+        let unusable = &mut lock(&self.state).unusable;
+        let entry = ((lease.clone(), replica.clone()), resource.clone());
+        if is_usable {
+            unusable.remove(&entry)
+        } else {
+            unusable.insert(entry)
+        };
+    }
+
+    pub(crate) fn unusable_resources(&self) -> BTreeSet<String> {
+        lock(&self.state).unusable.iter().map(|(_, resource)| resource.as_str().to_owned()).collect()
+    }
+
+    /// Returns the labels of the candidates that cannot use a resource. Shards have none.
+    pub(crate) fn candidates_without_resource(&self) -> Vec<[KeyValue; 2]> {
+        let state = lock(&self.state);
+        let keys: HashSet<_> = state.unusable.iter().map(|(key, _)| key).collect();
+        keys.into_iter().filter_map(|key| Some(state.candidates.get(key)?.labels.clone())).collect()
     }
 
     /// Returns the replicas that cannot campaign for some lease, with each kind of obstacle.

@@ -1,4 +1,7 @@
-//! Makes a replica unfit while it cannot reach a resource that its terms have opened (decision 0039).
+//! Makes a replica unfit while it cannot use a resource that its terms have opened (decision 0039).
+//!
+//! A request that succeeds proves health. Without one, a probe stands in for it. A probe cannot show every
+//! fault, so it does not count while our own steps on the resource, such as `begin`, keep failing.
 //!
 //! The probes go on between terms. So a replica that has handed its work over declines it until the resource
 //! answers, and in an outage for everybody, no replica accepts the work of another.
@@ -7,7 +10,10 @@
 //! some seconds before it becomes unfit, and for some seconds after it is fit again.
 
 use crate::{
-    observe::{resources::cause_of, telemetry},
+    observe::{
+        resources::{ResourceTelemetry, cause_of},
+        telemetry,
+    },
     support::reply::Callback,
     unfit::{Check, Unfit},
 };
@@ -28,7 +34,7 @@ use std::{
 use tokio::{
     runtime::Handle,
     sync::watch,
-    time::{MissedTickBehavior, interval, timeout},
+    time::{Instant, MissedTickBehavior, interval, timeout},
 };
 
 /// Time is counted in ticks, so that a pause of the process is not taken for an outage.
@@ -43,6 +49,10 @@ const RECOVERY_TICKS: u32 = 10;
 const PROBE_TIMEOUT: Duration = Duration::from_secs(30);
 /// A resource without a handle is forgotten after an hour, because the work may no longer need it.
 const FORGET_AFTER_TICKS: u32 = 3600;
+/// Our own steps *keep failing* if two failures are this far apart, with no success between them.
+const LASTING_FAILURE: Duration = Duration::from_secs(2);
+/// Only a term can repeat a step, so a replica that has handed its work over is tried again after this time.
+const FAILURE_EXPIRY: Duration = Duration::from_mins(2);
 /// Bounds the probes of an election or a group. Further names are not watched.
 const MAX_MONITORS: usize = 64;
 
@@ -74,6 +84,14 @@ pub(crate) struct Monitor {
     has_answered: AtomicBool,
     /// Why this replica declines handoffs, even if it is fit.
     decline_reason: Mutex<Option<&'static str>>,
+    failures: Mutex<Option<Failures>>,
+}
+
+/// The failures of our own steps since the last success, unless a probe has shown the fault too.
+struct Failures {
+    first_at: Instant,
+    last_at: Instant,
+    cause: String,
 }
 
 impl Monitors {
@@ -93,6 +111,7 @@ impl Monitors {
         resource: Arc<dyn Probe>,
         runtime: &Handle,
         register: &Callback<Check>,
+        telemetry: &Arc<ResourceTelemetry>,
     ) -> Option<Arc<Monitor>> {
         let mut tasks = lock(&self.0);
         if let Some(monitor) = tasks.get(&mark.resource).and_then(|task| task.monitor.upgrade()) {
@@ -107,10 +126,12 @@ impl Monitors {
             resource: Mutex::new(resource),
             has_answered: AtomicBool::new(true),
             decline_reason: Mutex::default(),
+            failures: Mutex::default(),
         });
         let (unfit, check) = watch::channel(None);
         register.call(check);
-        let task = spawn_on(runtime, monitor.clone().run(Verdict::new(mark.clone(), unfit)));
+        let task =
+            spawn_on(runtime, monitor.clone().run(Verdict::new(mark.clone(), unfit, telemetry.clone())));
         tasks.insert(
             mark.resource.clone(),
             MonitorTask { monitor: Arc::downgrade(&monitor), _task: task.into() },
@@ -122,6 +143,28 @@ impl Monitors {
 impl Monitor {
     pub(crate) fn on_answer(&self) {
         self.has_answered.store(true, Relaxed);
+        *lock(&self.failures) = None;
+    }
+
+    pub(crate) fn on_own_failure(&self, cause: String) {
+        let now = Instant::now();
+        let mut failures = lock(&self.failures);
+        let recent = failures.as_ref().filter(|failures| now - failures.last_at < FAILURE_EXPIRY);
+        let first_at = recent.map_or(now, |failures| failures.first_at);
+        *failures = Some(Failures { first_at, last_at: now, cause });
+    }
+
+    /// Returns why the resource is unusable, given the result of a probe.
+    fn fault(&self, probe: Result<(), FencedError>) -> Option<String> {
+        let mut failures = lock(&self.failures);
+        if let Err(error @ FencedError::Unknown(_)) = &probe {
+            // The probes see this fault, so they will also see its end.
+            *failures = None;
+            return Some(cause_of(error));
+        }
+        let Failures { first_at, last_at, cause } = failures.as_ref()?;
+        let is_lasting = *last_at - *first_at >= LASTING_FAILURE && last_at.elapsed() < FAILURE_EXPIRY;
+        if is_lasting { Some(cause.clone()) } else { None }
     }
 
     async fn run(self: Arc<Self>, mut verdict: Verdict) {
@@ -133,9 +176,9 @@ impl Monitor {
             *lock(&self.decline_reason) = verdict.decline_reason();
             tokio::select! {
                 biased;
-                Some(result) = probes.next() => match result {
-                    Ok(Err(error @ FencedError::Unknown(_))) => verdict.cause = Some(cause_of(&error)),
-                    Ok(_) => verdict.on_answer(),
+                Some(result) = probes.next() => match result.map(|probe| self.fault(probe)) {
+                    Ok(Some(cause)) => verdict.cause = Some(cause),
+                    Ok(None) => verdict.on_answer(),
                     Err(_elapsed) => {}
                 },
                 _ = ticks.tick() => {
@@ -162,6 +205,7 @@ impl Monitor {
 struct Verdict {
     mark: Mark,
     unfit: watch::Sender<Option<Unfit>>,
+    telemetry: Arc<ResourceTelemetry>,
     silent_ticks: u32,
     /// What is left of [`RECOVERY_TICKS`].
     recovery_ticks: u32,
@@ -170,8 +214,8 @@ struct Verdict {
 }
 
 impl Verdict {
-    const fn new(mark: Mark, unfit: watch::Sender<Option<Unfit>>) -> Self {
-        Self { mark, unfit, silent_ticks: 0, recovery_ticks: 0, cause: None }
+    const fn new(mark: Mark, unfit: watch::Sender<Option<Unfit>>, telemetry: Arc<ResourceTelemetry>) -> Self {
+        Self { mark, unfit, telemetry, silent_ticks: 0, recovery_ticks: 0, cause: None }
     }
 
     const fn decline_reason(&self) -> Option<&'static str> {
@@ -190,6 +234,7 @@ impl Verdict {
         if self.unfit.send_if_modified(|unfit| unfit.take().is_some()) {
             self.recovery_ticks = RECOVERY_TICKS;
             telemetry::resource_recovered(&self.mark);
+            self.telemetry.record_health(&self.mark, true);
         }
     }
 
@@ -201,6 +246,16 @@ impl Verdict {
             telemetry::resource_failed(&self.mark, message, cause);
             let why = format!("it cannot reach the resource {} ({cause})", self.mark.resource);
             self.unfit.send_replace(Some(Unfit { why: why.into(), is_certain: true }));
+            self.telemetry.record_health(&self.mark, false);
+        }
+    }
+}
+
+/// A resource that nobody watches any more is no fault of the replica.
+impl Drop for Verdict {
+    fn drop(&mut self) {
+        if self.unfit.borrow().is_some() {
+            self.telemetry.record_health(&self.mark, true);
         }
     }
 }

@@ -1,7 +1,7 @@
 //! The spans and metrics of opened resources.
 
 use crate::{
-    rig::{Rig, SECOND, leads, value},
+    rig::{Rig, SECOND, leads, scrape, value},
     traces::{named, traced},
 };
 use leasehold::{
@@ -10,6 +10,10 @@ use leasehold::{
     resource::{Access, Resource},
 };
 use leasehold_testkit::steps::PATIENCE;
+use std::sync::{
+    Arc,
+    atomic::{AtomicBool, Ordering::Relaxed},
+};
 use tracing::{Callsite, Level, Metadata, level_filters::LevelFilter, metadata::Kind};
 use tracing_subscriber::{Layer, layer::SubscriberExt};
 
@@ -81,4 +85,41 @@ async fn each_refusal_is_counted_once_beside_a_filtered_log() {
     refuse(guard.term());
     refuse(guard.term().fence());
     assert_eq!(refusals(&rig).await, Some(2.0));
+}
+
+struct Refusing(Arc<AtomicBool>);
+
+impl Resource for Refusing {
+    type Handle = Access;
+
+    async fn open(&self, access: Access) -> Result<Access, FencedError> {
+        Ok(access)
+    }
+
+    async fn probe(&self) -> Result<(), FencedError> {
+        if self.0.load(Relaxed) { Err(FencedError::unknown("login refused")) } else { Ok(()) }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_leader_that_cannot_use_its_resource_shows_that_in_its_gauge_and_its_probe() {
+    let rig = Rig::with_page();
+    let is_refusing = Arc::new(AtomicBool::new(true));
+    let switch = is_refusing.clone();
+    let election = rig.node("a").await.election("feed").lead(move |term| {
+        let resource = Refusing(switch.clone());
+        async move {
+            let _ledger = term.open("ledger", resource).await;
+            term.quiescing().await;
+        }
+    });
+    let _election = election.await.unwrap();
+    let labels = [("lease", "feed"), ("cause", "database")];
+    assert_eq!(value(&rig.metrics_after(10 * SECOND).await, "leasehold_unfit", &labels), Some(1.0));
+    let (status, text) = scrape(rig.page(), "/healthz");
+    assert!(status == 200 && text.contains("cannot use the resource ledger"), "{status} {text}");
+
+    is_refusing.store(false, Relaxed);
+    assert_eq!(value(&rig.metrics_after(3 * SECOND).await, "leasehold_unfit", &labels), None);
+    assert_eq!(scrape(rig.page(), "/healthz").1, "ok\n");
 }

@@ -228,6 +228,7 @@ impl NodeBuilder {
         let root = root_guard.into_actor();
         let wake_holds = notify_on_end(root.get_cell(), &internal_runtime);
 
+        let resource_telemetry = ResourceTelemetry::new(traces.clone(), replica.clone(), meters.clone());
         let ctx = Context::new(Shared {
             store,
             clock,
@@ -236,7 +237,7 @@ impl NodeBuilder {
             events,
             meters,
             probe,
-            resource_telemetry: Arc::new(ResourceTelemetry::new(traces.clone())),
+            resource_telemetry: Arc::new(resource_telemetry),
             refusals: OnceLock::new(),
             is_metered,
             traces,

@@ -4,7 +4,7 @@
 //! A *group* spreads a set of leases, its *shards*, over the replicas. An *entity* is a virtual actor whose
 //! state is in a database, and a *turn* is one run of its handler.
 
-use leasehold_core::{LeaseName, ReplicaId, campaign::Obstacle, schedule::Slot};
+use leasehold_core::{LeaseName, ReplicaId, ResourceName, campaign::Obstacle, schedule::Slot};
 use std::{
     fmt,
     panic::{AssertUnwindSafe, RefUnwindSafe, UnwindSafe, catch_unwind},
@@ -194,6 +194,18 @@ pub enum Measurement<'a> {
         replica: &'a ReplicaId,
         /// The obstacle, or `None` when it has cleared. An election that has given up never reports `None`.
         by: Option<&'a Obstacle>,
+    },
+    /// A resource that an election or a group has opened makes this replica unfit, or no longer does.
+    #[non_exhaustive]
+    ResourceHealth {
+        /// The election's lease. For a group, it is the shard that has first opened the resource.
+        lease: &'a LeaseName,
+        /// The replica.
+        replica: &'a ReplicaId,
+        /// The name under which the resource was opened.
+        resource: &'a ResourceName,
+        /// `false` when the fault begins, and `true` when it ends or the resource is no longer watched.
+        is_usable: bool,
     },
     /// The health of a `leasehold-service` listener. It is reported when the listener starts, when its health
     /// changes, and whenever its certificate is checked.

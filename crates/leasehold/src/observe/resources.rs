@@ -1,7 +1,12 @@
-//! The warnings of opened resources.
+//! The warnings and the health of opened resources.
 
-use super::{cause::error_pattern, spans::Traces, telemetry};
-use leasehold_core::{FencedError, Mark, causes, sync::lock};
+use super::{
+    cause::error_pattern,
+    measurement::{Measurement, Meters},
+    spans::Traces,
+    telemetry,
+};
+use leasehold_core::{FencedError, Mark, ReplicaId, causes, sync::lock};
 use std::{collections::BTreeMap, sync::Mutex, time::Duration};
 use tokio::time::Instant;
 
@@ -14,13 +19,21 @@ const MAX_WARNINGS: usize = 32;
 #[derive(Debug, Default)]
 pub(crate) struct ResourceTelemetry {
     pub(crate) traces: Traces,
+    /// `None` under a session lock, which has no node.
+    meters: Option<(ReplicaId, Meters)>,
     /// When each recent warning was logged.
     logged_at: Mutex<BTreeMap<String, Instant>>,
 }
 
 impl ResourceTelemetry {
-    pub(crate) fn new(traces: Traces) -> Self {
-        Self { traces, logged_at: Mutex::default() }
+    pub(crate) fn new(traces: Traces, replica: ReplicaId, meters: Meters) -> Self {
+        Self { traces, meters: Some((replica, meters)), logged_at: Mutex::default() }
+    }
+
+    pub(crate) fn record_health(&self, Mark { resource, lease }: &Mark, is_usable: bool) {
+        if let Some((replica, meters)) = &self.meters {
+            meters.record(&Measurement::ResourceHealth { lease, replica, resource, is_usable });
+        }
     }
 
     /// Logs a warning, unless a term has recently logged the same for a resource of this name.

@@ -56,6 +56,7 @@ pub(super) struct Link {
     monitor: Option<Arc<Monitor>>,
     /// Why the last attempt has failed, for the error of a caller that gives up.
     last_failure: Mutex<Option<String>>,
+    opened_at: Instant,
 }
 
 impl Link {
@@ -81,6 +82,7 @@ impl Link {
                 adapter.clone(),
                 term.work.children.worker_runtime(),
                 &leadership.on_need,
+                &term.claim.resource_telemetry,
             ),
             _ => None,
         };
@@ -91,6 +93,7 @@ impl Link {
             adapter,
             monitor,
             last_failure: Mutex::default(),
+            opened_at: Instant::now(),
         }))
     }
 
@@ -311,6 +314,18 @@ impl Keeping for Link {
             }
             Err(_) => {}
         }
+    }
+
+    fn on_own_failure(&self, error: &FencedError) {
+        let cause = cause_of(error);
+        self.telemetry().warn(self.mark(), "a request to a resource has failed", &cause);
+        if let Some(monitor) = &self.monitor {
+            monitor.on_own_failure(cause);
+        }
+    }
+
+    fn opened_at(&self) -> Instant {
+        self.opened_at
     }
 
     fn on_write(&self, sent_at: Instant, outcome: &'static str) {

@@ -23,6 +23,8 @@ pub(super) enum Fault {
     Silent,
     Slow(Duration),
     LosesAnswers,
+    /// Our own steps fail at once, and probes succeed.
+    Denies,
 }
 
 #[derive(Default)]
@@ -72,12 +74,17 @@ impl Device {
         *self.fault.lock().unwrap()
     }
 
+    fn begin(&self, access: &Access) -> Result<(), FencedError> {
+        let is_denied = self.fault() == Fault::Denies;
+        access.own_step(if is_denied { Err(FencedError::failed("permission denied")) } else { Ok(()) })
+    }
+
     async fn reach(&self) -> Result<(), FencedError> {
         match self.fault() {
             Fault::Refuses => return Err(FencedError::unknown("connection refused")),
             Fault::Silent => pending().await,
             Fault::Slow(latency) => sleep(latency).await,
-            Fault::None | Fault::LosesAnswers => sleep(MS).await,
+            Fault::None | Fault::LosesAnswers | Fault::Denies => sleep(MS).await,
         }
         Ok(())
     }
@@ -88,6 +95,7 @@ impl Resource for Device {
 
     async fn open(&self, access: Access) -> Result<Opened, FencedError> {
         self.reach().await?;
+        self.begin(&access)?;
         self.with(&access.mark().lease, |list| list.admit(access.fence()))?;
         Ok(Opened { device: self.clone(), access })
     }
@@ -113,6 +121,7 @@ pub(super) struct Opened {
 impl Opened {
     pub(super) async fn count(&self) -> Result<usize, FencedError> {
         self.access.request().await?;
+        self.device.begin(&self.access)?;
         self.access.retry(|| self.device.reach()).await?;
         Ok(self.device.with(&self.access.mark().lease, |list| list.records.len()))
     }

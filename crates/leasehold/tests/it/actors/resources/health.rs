@@ -5,7 +5,7 @@ use super::{
     device::{Device, Fault},
 };
 use crate::actors::stage::{Lines, Log, MS, SECOND, Stage, leads};
-use leasehold::{handoff::To, shards::Shards};
+use leasehold::{FencedError, Term, handoff::To, shards::Shards};
 use std::time::Duration;
 use tokio::time::sleep;
 
@@ -17,13 +17,20 @@ struct Member {
 
 /// Starts three members with six shards, and waits for their balance.
 async fn group(stage: &Stage) -> Vec<Member> {
+    group_of(stage, count).await
+}
+
+async fn group_of<F>(stage: &Stage, work: fn(Term, Device) -> F) -> Vec<Member>
+where
+    F: Future<Output = Result<(), FencedError>> + Send + 'static,
+{
     let server = Device::default();
     let mut members = Vec::new();
     for id in ["a", "b", "c"] {
         let (node, log) = stage.told(id).await;
         let device = server.new_client();
         let client = device.clone();
-        let shards = node.shards("g", 6).lead(move |_, term| count(term, client.clone())).await.unwrap();
+        let shards = node.shards("g", 6).lead(move |_, term| work(term, client.clone())).await.unwrap();
         members.push(Member { device, log, _shards: shards });
         sleep(370 * MS).await;
     }
@@ -259,4 +266,45 @@ async fn takes_over_after_recovery(delay: Duration) -> bool {
         cold.hand_off(To::Anyone, 2 * SECOND, "its worker runs by now").await.unwrap();
     }
     warm.leading().is_some()
+}
+
+/// Never returns an error once it has opened the device, like the manual's loop.
+async fn persist(term: Term, device: Device) -> Result<(), FencedError> {
+    let opened = term.open("device", device).await?;
+    while !term.is_quiescing() {
+        if let Ok(count) = opened.count().await {
+            let _ = opened.append(count).await;
+        }
+        sleep(SECOND).await;
+    }
+    Ok(())
+}
+
+#[tokio::test(start_paused = true)]
+#[ignore = "takes long"]
+async fn shards_leave_a_member_whose_own_steps_fail_although_its_probes_pass() {
+    let (lines, _capture) = Lines::capture();
+    let members = group_of(&Stage::new(), persist).await;
+    members[0].device.set_fault(Fault::Denies);
+    sleep(20 * SECOND).await;
+    assert_eq!(shares(&members[1..]).iter().sum::<usize>(), 6);
+    assert!(lines.with("leads only if no other can")[0].contains("permission denied"));
+
+    members[0].device.set_fault(Fault::None);
+    sleep(200 * SECOND).await;
+    assert_eq!(shares(&members), [2, 2, 2]);
+}
+
+#[tokio::test(start_paused = true)]
+#[ignore = "takes long"]
+async fn own_steps_that_fail_on_all_members_or_only_briefly_move_no_shard() {
+    let members = group_of(&Stage::new(), persist).await;
+    let terms_before = terms(&members);
+    for (failing, seconds) in [(&members[..], 200), (&members[..1], 5)] {
+        failing.iter().for_each(|member| member.device.set_fault(Fault::Denies));
+        sleep(seconds * SECOND).await;
+        failing.iter().for_each(|member| member.device.set_fault(Fault::None));
+        sleep(45 * SECOND).await;
+        assert_eq!(terms(&members), terms_before);
+    }
 }
