@@ -101,6 +101,8 @@ mod keep;
 pub mod object;
 #[cfg(feature = "postgres")]
 pub mod postgres;
+#[cfg(any(feature = "postgres", feature = "redis"))]
+mod probe;
 #[cfg(feature = "redis")]
 pub mod redis;
 #[cfg(any(feature = "file", feature = "object", feature = "redis", feature = "sqlite"))]

@@ -46,13 +46,16 @@ pub use opened::{Opened, Transaction};
 
 use crate::{
     Retirement, keep,
-    postgres::{HAS_RAISED_COLUMN, SCHEMA, idle, install, refused::Report, retire_sql, trigger::present_sql},
+    postgres::{
+        HAS_RAISED_COLUMN, SCHEMA, idle, install, refused::Report, retire_sql, trigger::present_sql,
+        turns::Turns,
+    },
 };
 use error::convert;
 use leasehold_core::{FencedError, Mark, Writer};
 use leasehold_postgres_locks::work::SAVEPOINT;
 use sqlx::{AssertSqlSafe, Executor, PgConnection, PgPool, Row};
-use std::{error::Error, fmt, time::Duration};
+use std::{error::Error, fmt, sync::Arc, time::Duration};
 use transaction::{ConnectionGuard, READ_COMMITTED, finish, statement};
 
 /// Runs fenced, exactly-once and locked transactions on a sqlx pool. Clones share the pool.
@@ -78,6 +81,7 @@ use transaction::{ConnectionGuard, READ_COMMITTED, finish, statement};
 #[derive(Clone)]
 pub struct Database {
     pool: PgPool,
+    turns: Arc<Turns>,
     /// The quoted name of the schema.
     schema: String,
     /// How long the record of an exactly-once run is kept.
@@ -88,7 +92,7 @@ impl Database {
     /// Wraps a pool, and uses the marks in the schema `leasehold`.
     #[must_use]
     pub fn new(pool: PgPool) -> Self {
-        Self { pool, schema: SCHEMA.to_owned(), retention: keep::DEFAULT }
+        Self { turns: turns::of(&pool), pool, schema: SCHEMA.to_owned(), retention: keep::DEFAULT }
     }
 
     /// Uses the marks in another schema.

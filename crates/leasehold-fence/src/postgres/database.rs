@@ -1,6 +1,12 @@
 //! A pool of tokio-postgres as a resource that terms open.
 
-use super::{Identifier, SCHEMA, opened::Opened, pool::Pool, statements::Statements};
+use super::{
+    Identifier, SCHEMA,
+    opened::Opened,
+    pool::Pool,
+    statements::{self, Statements},
+};
+use crate::probe::as_no_answer;
 use leasehold_core::{
     FencedError,
     resource::{Access, Resource},
@@ -74,10 +80,9 @@ impl<C: Send + 'static> Database<C> {
         Self { pool, schema: SCHEMA.to_owned() }
     }
 
-    /// Sets how to remove a connection from the pool, if it is silent or leads to a standby.
+    /// Sets how to remove a connection from the pool, if it is silent or cannot write.
     ///
-    /// Without this, a silent connection occupies its place until it answers or TCP gives up, and one to a
-    /// standby returns to the pool.
+    /// Without this, a silent connection occupies its place until it answers or TCP gives up.
     #[must_use]
     pub fn discard_with(mut self, discard: impl Fn(C) + Send + Sync + 'static) -> Self {
         self.pool.discard = Some(Arc::new(discard));
@@ -96,9 +101,10 @@ impl<C: Send + 'static> Resource for Database<C> {
     type Handle = Opened<C>;
 
     async fn open(&self, access: Access) -> Result<Opened<C>, FencedError> {
-        let statements = Statements::new(&self.schema, access);
+        let statements = Statements::new(&self.schema, access.clone());
         let sql = statements.open()?;
-        self.pool.get().await?.run(&sql).await?;
+        let raise = async { self.pool.get().await?.run(&sql).await };
+        access.own_step(self.pool.turns.unless_stuck(access.mark(), access.opened_at(), raise).await)?;
         Ok(Opened::new(self.pool.clone(), statements))
     }
 
@@ -109,7 +115,7 @@ impl<C: Send + 'static> Resource for Database<C> {
     }
 
     async fn probe(&self) -> Result<(), FencedError> {
-        self.pool.probe().await
+        self.pool.probe(&statements::probe(&self.schema)).await.map_err(as_no_answer)
     }
 }
 

@@ -12,6 +12,7 @@ use leasehold_postgres_locks::{
     work::{RELEASE, ROLLBACK_TO, classify_commit_error, is_gone},
 };
 use std::{fmt, ops::Deref, sync::Arc};
+use tokio::time::Instant;
 
 /// A [`Database`](super::Database) that a term has opened. Clones are cheap, and may run transactions at once.
 ///
@@ -26,8 +27,8 @@ use std::{fmt, ops::Deref, sync::Arc};
 /// # What is not guaranteed
 /// * Transactions of one term are not ordered. They need row locks against each other, as usual.
 /// * Reads directly on the pool do not wait for a commit in doubt, and writes there are not fenced.
-/// * Your statements and the commit have no time limit. Put a timeout around the whole transaction, which may
-///   be dropped at any point.
+/// * Your statements and the commit have no time limit. Put a timeout around them, and start it after `begin`.
+///   The transaction may be dropped at any point.
 /// * The server ends a transaction that is [idle](super#idle-transactions) for about a ttl.
 pub struct Opened<C> {
     pool: Pool<C>,
@@ -51,9 +52,10 @@ impl<C: Send + 'static> Opened<C> {
     /// # Errors
     /// If the token is refused, the term is over, or half of the time for its stop has passed. Outside of an
     /// election or a group, it also gives up after a minute. A missing table or right, and a wrong password or
-    /// database, fail at once. The error is never `Unknown`.
+    /// database, fail at once. If the pool gives out no connection for a minute while the server answers, all
+    /// who wait for it fail. The error is never `Unknown`.
     pub async fn begin(&self) -> Result<Transaction<C>, FencedError> {
-        self.statements.access().retry(|| self.try_begin(None)).await
+        self.begin_at(None).await
     }
 
     /// Like [`Self::begin`], at this isolation level, whether the session's default is higher or lower.
@@ -61,7 +63,17 @@ impl<C: Send + 'static> Opened<C> {
     /// # Errors
     /// Like [`Self::begin`].
     pub async fn begin_with(&self, isolation: Isolation) -> Result<Transaction<C>, FencedError> {
-        self.statements.access().retry(|| self.try_begin(Some(isolation))).await
+        self.begin_at(Some(isolation)).await
+    }
+
+    async fn begin_at(&self, isolation: Option<Isolation>) -> Result<Transaction<C>, FencedError> {
+        let access = self.statements.access();
+        let began_at = Instant::now();
+        let attempt = || async {
+            let begin = Box::pin(self.try_begin(isolation));
+            access.own_step(self.pool.turns.unless_stuck(access.mark(), began_at, begin).await)
+        };
+        access.retry(attempt).await
     }
 
     async fn try_begin(&self, isolation: Option<Isolation>) -> Result<Transaction<C>, FencedError> {
@@ -101,7 +113,7 @@ impl<C: Send + 'static> Transaction<C> {
     /// # Errors
     /// `Unknown` if the answer was lost, or your own statement has ended the transaction. After any other
     /// error, it is rolled back. That includes a transaction in which a statement has failed.
-    /// [`sql_state`](super::sql_state) shows a serialization failure.
+    /// [`sql_state`](super::sql_state) shows a serialization failure, and `source` leads to the client's error.
     pub async fn commit(self) -> Result<(), FencedError> {
         let Self { mut borrowed, request } = self;
         let commit = async {

@@ -12,6 +12,9 @@ pub(crate) const ANSWER_TIMEOUT: Duration = Duration::from_secs(20);
 /// A probe gives up before its caller drops it, so that a silent connection is closed at once.
 pub(crate) const PROBE_TIMEOUT: Duration = Duration::from_secs(8);
 
+/// How long a probe waits before it takes the pool to be busy.
+pub(crate) const BUSY_AFTER: Duration = Duration::from_secs(1);
+
 /// How long the statement of a dropped call may run before its connection is closed. A session that waits for
 /// a lock does not notice a closed socket, so closing it at once would use up the server's connections.
 pub(crate) const MAX_STATEMENT_WAIT: Duration = Duration::from_secs(60);
@@ -76,6 +79,12 @@ pub(crate) fn is_conflict(code: Option<&SqlState>) -> bool {
     code == Some(&SqlState::LOCK_NOT_AVAILABLE) || code == Some(&SqlState::T_R_SERIALIZATION_FAILURE)
 }
 
+/// Returns whether a step has failed because its session cannot write.
+pub(crate) fn is_read_only(code: Option<&SqlState>) -> bool {
+    // The second is the error of `CHECK_WRITABLE`.
+    code == Some(&SqlState::READ_ONLY_SQL_TRANSACTION) || code == Some(&SqlState::ACTIVE_SQL_TRANSACTION)
+}
+
 /// Returns the advice for a mistake whose meaning is clear only because none of the user's statements has run.
 pub(crate) fn advice(code: Option<&SqlState>) -> Option<&'static str> {
     match *code? {
@@ -93,7 +102,7 @@ pub(crate) fn advice(code: Option<&SqlState>) -> Option<&'static str> {
 pub(crate) fn temporary_failure(code: Option<&SqlState>, message: &str) -> FencedError {
     let cause = if code == Some(&SqlState::LOCK_NOT_AVAILABLE) {
         "an earlier transaction has not ended; check any synchronous standby, and `pg_stat_activity`: "
-    } else if code == Some(&SqlState::READ_ONLY_SQL_TRANSACTION) {
+    } else if is_read_only(code) {
         "the server is a standby, or the session is read-only: "
     } else {
         ""

@@ -1,30 +1,22 @@
 //! Borrows connections from the user's pool, and gives each back only after its transaction has ended.
 
 use super::{
-    outage::{self, ANSWER_TIMEOUT, LOGIN_ADVICE, MAX_STATEMENT_WAIT, PROBE_TIMEOUT},
-    statements::CHECK_PRIMARY,
-    turns::{Turns, Unserved},
+    outage::{self, ANSWER_TIMEOUT, BUSY_AFTER, LOGIN_ADVICE, MAX_STATEMENT_WAIT, PROBE_TIMEOUT},
+    statements::END_IF_READ_ONLY,
+    turns::{Loan, Turns, Unserved},
 };
-use leasehold_core::{BoxFuture, FencedError, error::chain, sync::lock};
+use leasehold_core::{BoxFuture, FencedError, error::chain};
 use leasehold_postgres_locks::said as describe_error;
 use std::{
     error::Error,
     pin::pin,
-    sync::{
-        Arc, Mutex,
-        atomic::{AtomicUsize, Ordering},
-    },
+    sync::Arc,
     task::{Context, Waker},
     time::Duration,
 };
-use tokio::{
-    runtime::Handle,
-    time::{Instant, timeout},
-};
+use tokio::{runtime::Handle, time::timeout};
 use tokio_postgres::Client;
 
-/// How long a probe waits before it takes the pool to be busy.
-const BUSY_AFTER: Duration = Duration::from_secs(1);
 /// How many callers wait in the pool's own queue. Its size is unknown, and it may check each connection first.
 const TURNS: usize = 16;
 
@@ -34,16 +26,7 @@ pub(super) struct Pool<C> {
     get: Arc<Get<C>>,
     client: fn(&mut C) -> &mut Client,
     pub(super) discard: Option<Arc<dyn Fn(C) + Send + Sync>>,
-    usage: Arc<Usage>,
-    turns: Arc<Turns>,
-}
-
-/// What tells a busy pool from one that cannot connect.
-#[derive(Default)]
-struct Usage {
-    /// The time of the last contact with the server, unless that has failed or is still unanswered.
-    reached_at: Mutex<Option<Instant>>,
-    borrowed: AtomicUsize,
+    pub(super) turns: Arc<Turns>,
 }
 
 impl<C> Clone for Pool<C> {
@@ -52,7 +35,6 @@ impl<C> Clone for Pool<C> {
             get: self.get.clone(),
             client: self.client,
             discard: self.discard.clone(),
-            usage: self.usage.clone(),
             turns: self.turns.clone(),
         }
     }
@@ -60,7 +42,7 @@ impl<C> Clone for Pool<C> {
 
 impl<C: Send + 'static> Pool<C> {
     pub(super) fn new(get: Arc<Get<C>>, client: fn(&mut C) -> &mut Client) -> Self {
-        Self { get, client, discard: None, usage: Arc::default(), turns: Arc::new(Turns::new(TURNS)) }
+        Self { get, client, discard: None, turns: Arc::new(Turns::new(TURNS)) }
     }
 
     /// Takes a connection after the callers that came earlier.
@@ -72,14 +54,14 @@ impl<C: Send + 'static> Pool<C> {
         let result = timeout(ANSWER_TIMEOUT, (self.get)()).await;
         let result = result.map_err(|_| Unserved::Late(outage::no_connection()))?;
         let connection = result.map_err(|error| self.on_pool_error(error))?;
-        self.usage.borrowed.fetch_add(1, Ordering::Relaxed);
-        Ok(Borrowed { pool: self.clone(), connection: Some(connection) })
+        self.turns.on_served();
+        Ok(Borrowed { pool: self.clone(), connection: Some(connection), _loan: self.turns.lend() })
     }
 
     fn on_pool_error(&self, error: Box<dyn Error + Send + Sync>) -> Unserved {
         let cause = chain(&*error).find_map(|cause| cause.downcast_ref::<tokio_postgres::Error>());
         let Some(cause) = cause else { return Unserved::Late(FencedError::unknown(error)) };
-        self.set_reached(false);
+        self.turns.set_answering(false);
         Unserved::Failed(if outage::is_outage(cause) {
             FencedError::unknown(describe_error(cause))
         } else {
@@ -88,25 +70,15 @@ impl<C: Send + 'static> Pool<C> {
     }
 
     /// A pool without a free connection says nothing about the server, so the last contact then counts.
-    pub(super) async fn probe(&self) -> Result<(), FencedError> {
+    pub(super) async fn probe(&self, sql: &str) -> Result<(), FencedError> {
         let mut get = pin!(self.get_out_of_turn());
         let connection = match timeout(BUSY_AFTER, &mut get).await {
             Ok(Ok(connection)) => connection,
-            _ if self.may_be_busy() => return Ok(()),
+            _ if self.turns.may_be_busy() => return Ok(()),
             Ok(Err(error)) => return Err(error.into()),
             Err(_) => get.await?,
         };
-        connection.quick_step(CHECK_PRIMARY, PROBE_TIMEOUT).await.map(Borrowed::give_back)
-    }
-
-    fn set_reached(&self, is_reached: bool) {
-        *lock(&self.usage.reached_at) = is_reached.then(Instant::now);
-    }
-
-    /// A connect that hangs looks like a busy pool. So that excuse expires, unless our own transactions run.
-    fn may_be_busy(&self) -> bool {
-        let Some(reached_at) = *lock(&self.usage.reached_at) else { return false };
-        self.usage.borrowed.load(Ordering::Relaxed) > 0 || reached_at.elapsed() < MAX_STATEMENT_WAIT
+        connection.quick_step(sql, PROBE_TIMEOUT).await.map(Borrowed::give_back)
     }
 
     /// Keeps a connection from the pool's other users until it has answered all that was sent.
@@ -115,11 +87,11 @@ impl<C: Send + 'static> Pool<C> {
         for limit in [PROBE_TIMEOUT, MAX_STATEMENT_WAIT - PROBE_TIMEOUT] {
             if let Ok(result) = timeout(limit, (self.client)(&mut connection).batch_execute("")).await {
                 if result.is_ok() {
-                    self.set_reached(true);
+                    self.turns.set_answering(true);
                 }
                 return;
             }
-            self.set_reached(false);
+            self.turns.set_answering(false);
         }
         if let Some(discard) = &self.discard {
             discard(connection);
@@ -134,6 +106,7 @@ pub(super) struct Borrowed<C: Send + 'static> {
     pool: Pool<C>,
     /// Always `Some` until this is consumed.
     connection: Option<C>,
+    _loan: Loan,
 }
 
 impl<C: Send + 'static> Borrowed<C> {
@@ -153,27 +126,32 @@ impl<C: Send + 'static> Borrowed<C> {
     /// Like [`Self::step`], for statements that a server answers at once. Until it has, a pool without a free
     /// connection is no excuse for the probes.
     pub(super) async fn quick_step(self, sql: &str, limit: Duration) -> Result<Self, FencedError> {
-        self.pool.set_reached(false);
+        self.pool.turns.set_answering(false);
         self.step(sql, limit).await
     }
 
     /// Sends statements that may be repeated. The next attempt should not get the same connection if it is
-    /// silent, or leads to a standby.
+    /// silent, or cannot write.
     async fn step(mut self, sql: &str, limit: Duration) -> Result<Self, FencedError> {
         let error = match timeout(limit, self.client().batch_execute(sql)).await {
             Ok(Ok(())) => {
-                self.pool.set_reached(true);
+                self.pool.turns.set_answering(true);
                 return Ok(self);
             }
             Ok(Err(error)) if outage::is_conflict(error.code()) => {
-                self.pool.set_reached(true);
+                self.pool.turns.set_answering(true);
                 return Err(outage::step_failed(error));
             }
-            Ok(Err(error)) => outage::step_failed(error),
+            Ok(Err(error)) => {
+                if outage::is_read_only(error.code()) {
+                    let _ = timeout(limit, self.client().batch_execute(END_IF_READ_ONLY)).await;
+                }
+                outage::step_failed(error)
+            }
             Err(_) => outage::no_answer(limit),
         };
         if error.is_unknown() {
-            self.pool.set_reached(false);
+            self.pool.turns.set_answering(false);
             if let Some(discard) = &self.pool.discard
                 && let Some(mut connection) = self.connection.take()
             {
@@ -192,7 +170,6 @@ impl<C: Send + 'static> Borrowed<C> {
 
 impl<C: Send + 'static> Drop for Borrowed<C> {
     fn drop(&mut self) {
-        self.pool.usage.borrowed.fetch_sub(1, Ordering::Relaxed);
         let Some(mut connection) = self.connection.take() else { return };
         queue_rollback((self.pool.client)(&mut connection));
         if let Ok(runtime) = Handle::try_current() {
@@ -209,7 +186,11 @@ fn queue_rollback(client: &Client) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use tokio::{sync::Semaphore, task::JoinSet, time::sleep};
+    use tokio::{
+        sync::Semaphore,
+        task::JoinSet,
+        time::{Instant, sleep},
+    };
 
     #[tokio::test(start_paused = true)]
     async fn all_callers_get_their_share_of_an_overloaded_pool() {
@@ -243,9 +224,10 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn connects_that_hang_are_not_taken_for_a_busy_pool_for_ever() {
         let pool = Pool::<Client>::new(Arc::new(|| Box::pin(std::future::pending())), |client| client);
-        pool.set_reached(true);
-        pool.probe().await.unwrap();
+        pool.turns.set_answering(true);
+        pool.turns.on_served();
+        pool.probe("").await.unwrap();
         sleep(MAX_STATEMENT_WAIT).await;
-        assert!(pool.probe().await.unwrap_err().is_unknown());
+        assert!(pool.probe("").await.unwrap_err().is_unknown());
     }
 }

@@ -17,9 +17,14 @@ use std::{
     sync::atomic::{AtomicI32, Ordering},
 };
 
-/// A query that fails on a standby, whose rows may be old, and whose locks stop no writer.
-pub(crate) const CHECK_PRIMARY: &str =
-    "SELECT CASE WHEN pg_catalog.pg_is_in_recovery() THEN pg_catalog.pg_current_xact_id() END";
+/// A query that fails in a session that cannot write. That includes a standby, whose rows may be old, and whose
+/// locks stop no writer. It changes nothing, because a transaction may not become writable within a query.
+pub(crate) const CHECK_WRITABLE: &str = "SELECT pg_catalog.set_config('transaction_read_only', 'off', true)";
+
+/// Ends the session if it is read-only. It would stay so after the cause is gone, and a pooler would keep it
+/// even if its client disconnects.
+pub(crate) const END_IF_READ_ONLY: &str = "SELECT pg_catalog.pg_terminate_backend(pg_catalog.pg_backend_pid()) \
+    WHERE pg_catalog.current_setting('transaction_read_only')::pg_catalog.bool";
 
 /// The lowest idle limit. A successor grants a former holder as much before it ends its session.
 const MIN_IDLE_MILLIS: i32 = 5_000;
@@ -98,7 +103,7 @@ impl Statements {
     fn raise_other(&self, mark: &Mark, fence: Fence) -> String {
         format!(
             "SET TRANSACTION ISOLATION LEVEL READ COMMITTED; SET LOCAL synchronous_commit = off; \
-             SET LOCAL lock_timeout = '15s'; {CHECK_PRIMARY}, {}; BEGIN; COMMIT; ",
+             SET LOCAL lock_timeout = '15s'; {CHECK_WRITABLE}, {}; BEGIN; COMMIT; ",
             call_fenced(&self.schema, RAISE, mark, fence)
         )
     }
@@ -131,7 +136,7 @@ impl Statements {
     fn barrier(&self, request: u64, first: &str) -> String {
         format!(
             "SET TRANSACTION ISOLATION LEVEL REPEATABLE READ; SET LOCAL search_path = pg_catalog, pg_temp; \
-             {first} SET LOCAL lock_timeout = '1s'; {CHECK_PRIMARY}, pg_advisory_xact_lock({}); \
+             {first} SET LOCAL lock_timeout = '1s'; {CHECK_WRITABLE}, pg_advisory_xact_lock({}); \
              SET LOCAL lock_timeout = '15s'; SELECT {}; BEGIN; COMMIT",
             self.lock_key(request),
             call_fenced(&self.schema, RAISE, self.access.mark(), self.access.fence())
@@ -146,7 +151,7 @@ impl Statements {
         let fence = self.access.fence();
         let issued = quote_literal(&format!("{fence} {}", self.access.mark().lease.as_str()));
         Ok(format!(
-            "{}{CHECK_PRIMARY}, {}, pg_catalog.pg_advisory_xact_lock({}), \
+            "{}{CHECK_WRITABLE}, {}, pg_catalog.pg_advisory_xact_lock({}), \
              CASE WHEN pg_catalog.texteq({OWN_LIMIT}, '0') \
                OR pg_catalog.interval_gt({OWN_LIMIT}::interval, '{idle_millis} ms') \
              THEN pg_catalog.set_config('idle_in_transaction_session_timeout', '{idle_millis}', true) END; \
@@ -174,4 +179,16 @@ fn call_fenced(quoted_schema: &str, overload: &str, mark: &Mark, fence: Fence) -
     let resource = quote_literal(mark.resource.as_str());
     let lease = quote_literal(mark.lease.as_str());
     format!("{quoted_schema}.fenced({resource}::pg_catalog.{overload}, {lease}, {fence})")
+}
+
+/// Returns a query that needs what opening and `begin` need: a session that can write, the table of marks, and
+/// the right to call our functions. The server checks that right although it never makes the calls.
+pub(crate) fn probe(quoted_schema: &str) -> String {
+    let table = quote_literal(&format!("{quoted_schema}.mark"));
+    let call = |overload| format!("{quoted_schema}.fenced(''::pg_catalog.{overload}, '', 0)");
+    format!(
+        "{CHECK_WRITABLE}; SELECT {table}::pg_catalog.regclass, {}, {} WHERE pg_catalog.pg_is_in_recovery()",
+        call(RAISE),
+        call(ACCEPT)
+    )
 }

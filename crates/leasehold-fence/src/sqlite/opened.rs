@@ -10,21 +10,22 @@ use super::{
 use leasehold_core::{
     FencedError, Writer,
     resource::{Access, Request, Resource},
+    sync::lock,
 };
-use rusqlite::{Connection, ErrorCode};
+use rusqlite::{Connection, ErrorCode, MAIN_DB};
 use std::{ops::Deref, sync::Arc, thread, time::Duration};
 use tokio::{
     sync::{Mutex, OwnedMutexGuard},
     task::spawn_blocking,
-    time::timeout,
+    time::{Instant, sleep_until},
 };
 
 /// SQLite's own handler polls only each 100 ms, and so misses the gaps between a busy process's transactions.
 const LOCK_POLL_INTERVAL: Duration = Duration::from_millis(1);
 /// The polls of one attempt. The thread cannot be cancelled meanwhile.
 const MAX_LOCK_POLLS: i32 = 5_000;
-/// After this wait for the connection, the attempt fails and is repeated, so that a warning names the cause.
-const MAX_CONNECTION_WAIT: Duration = Duration::from_secs(30);
+/// Callers fail if the connection has not changed hands for this long. Its holder may be one of them.
+const STUCK_AFTER: Duration = Duration::from_mins(1);
 
 /// A SQLite database that terms open with `Term::open`, which returns an [`Opened`].
 ///
@@ -35,8 +36,8 @@ const MAX_CONNECTION_WAIT: Duration = Duration::from_secs(30);
 #[derive(Debug, Clone)]
 pub struct Database {
     connection: Arc<Mutex<Connection>>,
-    /// Only the holder of this waits for the connection, so that the time limit costs no other its place.
-    turn: Arc<Mutex<()>>,
+    /// When the connection last changed hands.
+    served_at: Arc<std::sync::Mutex<Instant>>,
 }
 
 /// A database that one term has opened, and that former terms can no longer change. Clones are cheap.
@@ -73,23 +74,40 @@ impl Database {
     /// and fails after about 5 s.
     #[must_use]
     pub fn new(connection: Connection) -> Self {
-        Self { connection: Arc::new(Mutex::new(connection)), turn: Arc::default() }
+        Self { connection: Arc::new(Mutex::new(connection)), served_at: Arc::new(Instant::now().into()) }
     }
 
     /// Makes one attempt to begin a transaction in which all tokens are accepted.
     async fn lock(&self, access: &Access, begin: &'static str) -> Result<WriteLock, FencedError> {
-        let turn = self.turn.lock().await;
-        let Ok(connection) = timeout(MAX_CONNECTION_WAIT, self.connection.clone().lock_owned()).await else {
-            return Err(FencedError::unknown(
-                "other transactions of this process keep the SQLite connection: commit or drop each one \
-                 before you begin the next",
-            ));
+        let result = async {
+            let connection = self.take_connection(access).await?;
+            let access = access.clone();
+            let acquire = spawn_blocking(move || WriteLock::acquire(connection, &access, begin));
+            acquire.await.map_err(FencedError::failed)?
         };
-        drop(turn);
-        let access = access.clone();
-        spawn_blocking(move || WriteLock::acquire(connection, &access, begin))
-            .await
-            .map_err(FencedError::failed)?
+        access.own_step(result.await)
+    }
+
+    async fn take_connection(&self, access: &Access) -> Result<OwnedMutexGuard<Connection>, FencedError> {
+        let stuck = async {
+            let mut since = Instant::now();
+            while since.elapsed() < STUCK_AFTER {
+                sleep_until(since + STUCK_AFTER).await;
+                since = since.max(*lock(&self.served_at));
+            }
+        };
+        tokio::select! {
+            biased;
+            connection = self.connection.clone().lock_owned() => {
+                *lock(&self.served_at) = Instant::now();
+                Ok(connection)
+            }
+            () = stuck => Err(FencedError::failed(format!(
+                "another transaction has kept the SQLite connection of {} for a minute: commit or drop each \
+                 one before you begin the next",
+                access.mark()
+            ))),
+        }
     }
 
     async fn raise_marks(&self, access: &Access) -> Result<(), FencedError> {
@@ -98,7 +116,6 @@ impl Database {
     }
 }
 
-// All processes that share a file reach it alike, so there is nothing to probe.
 impl Resource for Database {
     type Handle = Opened;
 
@@ -110,6 +127,16 @@ impl Resource for Database {
     async fn settle(&self, access: &Access, _request: u64) -> Result<(), FencedError> {
         self.raise_marks(access).await
     }
+
+    /// All processes that share a file reach it alike, but SQLite opens it read-only for one that may not write.
+    async fn probe(&self) -> Result<(), FencedError> {
+        match self.connection.try_lock() {
+            Ok(connection) if connection.is_readonly(MAIN_DB).unwrap_or(false) => Err(FencedError::unknown(
+                "the SQLite file is open read-only: check its permissions, and restart",
+            )),
+            _ => Ok(()),
+        }
+    }
 }
 
 impl Opened {
@@ -117,8 +144,8 @@ impl Opened {
     /// it sees the outcome of each earlier commit, even of one that was dropped.
     ///
     /// # Errors
-    /// `Lost` if the term is over, and `Stale`, which ends it. `Failed` if the file cannot be written, or if
-    /// the wait reaches [its limit](Access::request).
+    /// `Lost` if the term is over, and `Stale`, which ends it. `Failed` if the file cannot be written, if
+    /// one transaction keeps the connection for a minute, or if the wait reaches [its limit](Access::request).
     pub async fn begin(&self) -> Result<Transaction, FencedError> {
         let request = self.access.request().await?;
         let lock = self.access.retry(|| self.database.lock(&self.access, "BEGIN IMMEDIATE")).await?;

@@ -9,8 +9,8 @@ use super::{
 };
 use crate::postgres::{
     refused::Report,
-    statements::{CHECK_PRIMARY, Isolation, Statements},
-    turns::Turns,
+    statements::{CHECK_WRITABLE, Isolation, Statements},
+    turns::{Loan, Turns},
 };
 use leasehold_core::{FencedError, resource::Request};
 use leasehold_postgres_locks::{CommitError, work::RELEASE};
@@ -20,6 +20,7 @@ use std::{
     ops::{Deref, DerefMut},
     sync::Arc,
 };
+use tokio::time::Instant;
 use tokio_postgres::error::SqlState;
 
 /// The class of SQLSTATE for a session that cannot begin our transaction, as on a standby.
@@ -58,7 +59,7 @@ impl Opened {
     /// # Errors
     /// Like [`postgres::Opened::begin`](crate::postgres::Opened::begin), and if the pool is closed.
     pub async fn begin(&self) -> Result<Transaction, FencedError> {
-        self.statements.access().retry(|| self.try_begin(None)).await
+        self.begin_at(None).await
     }
 
     /// Like [`Self::begin`], at this isolation level, whether the session's default is higher or lower.
@@ -66,7 +67,17 @@ impl Opened {
     /// # Errors
     /// Like [`Self::begin`].
     pub async fn begin_with(&self, isolation: Isolation) -> Result<Transaction, FencedError> {
-        self.statements.access().retry(|| self.try_begin(Some(isolation))).await
+        self.begin_at(Some(isolation)).await
+    }
+
+    async fn begin_at(&self, isolation: Option<Isolation>) -> Result<Transaction, FencedError> {
+        let access = self.statements.access();
+        let began_at = Instant::now();
+        let attempt = || async {
+            let begin = Box::pin(self.try_begin(isolation));
+            access.own_step(self.turns.unless_stuck(access.mark(), began_at, begin).await)
+        };
+        access.retry(attempt).await
     }
 
     async fn try_begin(&self, isolation: Option<Isolation>) -> Result<Transaction, FencedError> {
@@ -78,11 +89,11 @@ impl Opened {
             in_time(async move { begin.wait().await })
         };
         match self.turns.take(begin).await? {
-            Ok(tx) => Ok(Transaction { guard: TransactionGuard::new(tx), request }),
+            Ok(tx) => Ok(Transaction { guard: TransactionGuard::new(tx), request, _loan: self.turns.lend() }),
             Err(error) => {
                 if code(&error).is_some_and(|state| state.code().starts_with(INVALID_STATE_CLASS)) {
                     // sqlx has put that session back into the pool. A step closes such a session.
-                    Box::pin(step::run(&self.pool, CHECK_PRIMARY.to_owned())).await?;
+                    Box::pin(step::run(&self.pool, &self.turns, CHECK_WRITABLE.to_owned())).await?;
                 }
                 Err(step_failed(error))
             }
@@ -99,7 +110,7 @@ impl fmt::Debug for Opened {
 /// A fenced transaction. Pass `&mut *tx` to your queries. Dropping it rolls it back.
 ///
 /// Do not send `COMMIT` or `ROLLBACK` yourself: later statements would not be fenced, and nobody would settle
-/// that commit. You may nest transactions of sqlx, which are savepoints.
+/// that commit. A nested `begin` gives sqlx's own `Transaction`, as a savepoint.
 ///
 /// # Panics
 /// If a nested `begin` fails or is dropped, sqlx rolls this transaction back. A later `&mut *tx` panics,
@@ -109,6 +120,7 @@ impl fmt::Debug for Opened {
 pub struct Transaction {
     guard: TransactionGuard,
     request: Request,
+    _loan: Loan,
 }
 
 impl Transaction {

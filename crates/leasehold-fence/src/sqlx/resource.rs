@@ -6,48 +6,89 @@ use super::{
     opened::Opened,
     step,
     transaction::ConnectionGuard,
-    turns::{self, in_time},
+    turns::in_time,
 };
-use crate::postgres::{
-    outage::{ANSWER_TIMEOUT, PROBE_TIMEOUT},
-    statements::{CHECK_PRIMARY, Statements},
+use crate::{
+    postgres::{
+        outage::{self, ANSWER_TIMEOUT, BUSY_AFTER, PROBE_TIMEOUT},
+        statements::{self, Statements},
+    },
+    probe::as_no_answer,
 };
 use leasehold_core::{
     FencedError,
     resource::{Access, Resource},
 };
-use sqlx::{ConnectOptions, Connection, Executor};
+use sqlx::{AssertSqlSafe, ConnectOptions, Connection, Executor};
+use tokio::time::timeout;
 use tokio_postgres::error::SqlState;
 
 impl Resource for Database {
     type Handle = Opened;
 
     async fn open(&self, access: Access) -> Result<Opened, FencedError> {
-        let statements = Statements::new(&self.schema, access);
+        let statements = Statements::new(&self.schema, access.clone());
         let sql = statements.open()?;
-        let turns = turns::of(&self.pool);
-        let guard = turns.take(|| in_time(ConnectionGuard::acquire(&self.pool))).await?;
-        step::run_on(guard.map_err(step_failed)?, sql, ANSWER_TIMEOUT).await?;
-        Ok(Opened::new(self.pool.clone(), turns, statements))
+        let raise = async {
+            let guard = self.turns.take(|| in_time(ConnectionGuard::acquire(&self.pool))).await?;
+            step::run_on(guard.map_err(step_failed)?, sql, ANSWER_TIMEOUT).await
+        };
+        access.own_step(self.turns.unless_stuck(access.mark(), access.opened_at(), raise).await)?;
+        Ok(Opened::new(self.pool.clone(), self.turns.clone(), statements))
     }
 
     async fn settle(&self, access: &Access, request: u64) -> Result<(), FencedError> {
-        step::run(&self.pool, Statements::new(&self.schema, access.clone()).settle(request)).await
+        step::run(&self.pool, &self.turns, Statements::new(&self.schema, access.clone()).settle(request))
+            .await
     }
 
-    /// Uses an idle connection of the pool, or else a separate one. So a busy pool does not look like an outage.
     async fn probe(&self) -> Result<(), FencedError> {
-        if let Some(guard) = ConnectionGuard::try_acquire(&self.pool)
-            && step::run_on(guard, CHECK_PRIMARY.to_owned(), PROBE_TIMEOUT).await.is_ok()
-        {
+        Box::pin(self.check_pool()).await.map_err(as_no_answer)
+    }
+}
+
+impl Database {
+    /// Checks a connection of the pool. sqlx hides why it has none, so a separate connection then tells a busy
+    /// pool from an outage, and shows its cause.
+    async fn check_pool(&self) -> Result<(), FencedError> {
+        let sql = statements::probe(&self.schema);
+        if let Some(guard) = ConnectionGuard::try_acquire(&self.pool) {
+            self.turns.on_served();
+            match step::run_on(guard, sql.clone(), PROBE_TIMEOUT).await {
+                // Only this connection may be broken.
+                Err(error) if error.is_unknown() => {}
+                result => return result,
+            }
+        }
+        match timeout(BUSY_AFTER, ConnectionGuard::acquire(&self.pool)).await {
+            Ok(Ok(guard)) => {
+                self.turns.on_served();
+                return step::run_on(guard, sql, PROBE_TIMEOUT).await;
+            }
+            Ok(Err(sqlx::Error::PoolTimedOut)) | Err(_) => {}
+            Ok(Err(error)) => return Err(step_failed(error)),
+        }
+
+        let is_full = self.pool.size() >= self.pool.options().get_max_connections();
+        let result = timeout(ANSWER_TIMEOUT, self.check_outside_of_pool(sql.clone())).await;
+        let result = result.unwrap_or_else(|_| Err(outage::no_answer(ANSWER_TIMEOUT)));
+        self.turns.set_answering(result.is_ok());
+        result?;
+        if is_full && self.turns.may_be_busy() {
             return Ok(());
         }
+        step::run(&self.pool, &self.turns, sql).await
+    }
+
+    async fn check_outside_of_pool(&self, sql: String) -> Result<(), FencedError> {
         let mut connection = match self.pool.connect_options().connect().await {
-            // The role may be limited to the size of its pool.
-            Err(error) if code(&error) == Some(SqlState::TOO_MANY_CONNECTIONS) => return Ok(()),
+            // The role may be limited to the size of its pool, whose connections are at work.
+            Err(error) if code(&error) == Some(SqlState::TOO_MANY_CONNECTIONS) && self.turns.is_lending() => {
+                return Ok(());
+            }
             result => result.map_err(step_failed)?,
         };
-        let result = connection.execute(CHECK_PRIMARY).await;
+        let result = connection.execute(AssertSqlSafe(sql)).await;
         let _ = connection.close().await;
         result.map(drop).map_err(step_failed)
     }

@@ -5,19 +5,24 @@ use super::{
     transaction::ConnectionGuard,
     turns::in_time,
 };
-use crate::postgres::outage::{self, ANSWER_TIMEOUT};
+use crate::postgres::{
+    outage::{self, ANSWER_TIMEOUT},
+    statements::END_IF_READ_ONLY,
+    turns::Turns,
+};
 use leasehold_core::FencedError;
 use sqlx::{AssertSqlSafe, Executor, PgPool};
 use std::time::Duration;
 use tokio::time::timeout;
 
 /// Runs a whole transaction on a connection of the pool, without waiting for a turn.
-pub(super) async fn run(pool: &PgPool, sql: String) -> Result<(), FencedError> {
+pub(super) async fn run(pool: &PgPool, turns: &Turns, sql: String) -> Result<(), FencedError> {
     let guard = in_time(ConnectionGuard::acquire(pool)).await?.map_err(step_failed)?;
+    turns.on_served();
     run_on(guard, sql, ANSWER_TIMEOUT).await
 }
 
-/// Runs a whole transaction, and closes a connection that may be silent, or lead to a standby.
+/// Runs a whole transaction, and closes a connection that may be silent, or unable to write.
 pub(super) async fn run_on(
     mut guard: ConnectionGuard,
     sql: String,
@@ -27,8 +32,11 @@ pub(super) async fn run_on(
         guard.close();
         return Err(outage::no_answer(limit));
     };
-    if result.as_ref().err().is_none_or(|error| outage::is_conflict(code(error).as_ref())) {
+    let state = result.as_ref().err().and_then(code);
+    if result.is_ok() || outage::is_conflict(state.as_ref()) {
         guard.return_to_pool();
+    } else if outage::is_read_only(state.as_ref()) {
+        let _ = timeout(limit, guard.connection().execute(END_IF_READ_ONLY)).await;
     }
     result.map(drop).map_err(step_failed)
 }

@@ -24,6 +24,7 @@ mod clients;
 mod doubts;
 mod extended;
 mod failover;
+mod health;
 mod stage;
 mod transactions;
 mod transfers;

@@ -5,12 +5,13 @@ use crate::{
     holder::{Holder, LEASE, acquire},
 };
 use futures_util::{FutureExt, future::try_join_all};
+use leasehold::resource::Resource;
 use leasehold_fence::{
     FencedError, Mark,
     sqlite::{self, Database, Opened, Transaction},
 };
 use leasehold_testkit::{Stepper, steps::within};
-use rusqlite::Connection;
+use rusqlite::{Connection, OpenFlags};
 use std::time::Duration;
 use tempfile::TempDir;
 use tokio::time::sleep;
@@ -185,4 +186,32 @@ async fn transactions_keep_their_order_through_a_long_wait() {
     };
     try_join_all((0..28).map(write)).await.unwrap();
     assert_eq!(ledger.records(), (0..28).collect::<Vec<_>>());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_transaction_that_waits_for_its_own_connection_fails_after_a_minute() {
+    let database = Database::new(Connection::open_in_memory().unwrap());
+    let node = leasehold::Node::connect("memory:").await.unwrap();
+    let (error_tx, mut errors) = tokio::sync::mpsc::unbounded_channel();
+    // A blocking thread keeps the paused clock from moving, so the lease lasts while the worker opens.
+    let lead = node.election(LEASE).ttl(Duration::from_secs(3600)).lead(move |term| {
+        let (database, error_tx) = (database.clone(), error_tx.clone());
+        async move {
+            let opened = term.open("ledger", database).await.unwrap();
+            let _outer = opened.begin().await.unwrap();
+            error_tx.send(opened.begin().await.unwrap_err().to_string()).unwrap();
+        }
+    });
+    let _election = lead.await.unwrap();
+    let error = tokio::time::timeout(Duration::from_secs(90), errors.recv()).await.unwrap().unwrap();
+    assert!(error.contains("kept the SQLite connection of resource ledger"), "{error}");
+}
+
+#[tokio::test]
+async fn a_file_that_is_open_read_only_fails_the_probe() {
+    let ledger = Ledger::new();
+    let path = ledger.0.path().join("ledger.db");
+    let read_only = Connection::open_with_flags(path, OpenFlags::SQLITE_OPEN_READ_ONLY).unwrap();
+    assert!(Database::new(read_only).probe().await.unwrap_err().is_unknown());
+    Database::new(ledger.connect()).probe().await.unwrap();
 }
