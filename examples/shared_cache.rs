@@ -3,16 +3,12 @@
 //!
 //! `cargo run --example shared_cache -- --store redis://127.0.0.1`
 //!
-//! Also needs the feature `redis` of `leasehold` and of `leasehold-fence`, `redis` with `connection-manager`,
-//! `clap` and `humantime`.
+//! Also needs the feature `redis` of `leasehold` and of `leasehold-fence`, `redis`, `clap` and `humantime`.
 
 use clap::Parser;
 use leasehold::{BoxError, Node, Term, shutdown};
-use leasehold_fence::redis::Database;
-use redis::{
-    AsyncCommands, Client,
-    aio::{ConnectionManager, ConnectionManagerConfig},
-};
+use leasehold_fence::redis::{Connection, Database};
+use redis::AsyncCommands;
 use std::{process::ExitCode, time::Duration};
 use tokio::time::sleep;
 
@@ -41,8 +37,9 @@ async fn main() -> ExitCode {
 async fn run(args: Args) -> Result<(), BoxError> {
     let node = Node::connect(&args.store).await?;
     let stopped = shutdown::on_signal(&node, Duration::from_secs(10));
-    let redis = Database::new(connect(&args.store).await?);
-    let reader = read(connect(&args.store).await?);
+    let connection = Connection::from_url(&args.store)?;
+    let redis = Database::new(connection.clone());
+    let reader = read(connection);
 
     // The writes are fenced, so it is safe to take over at once from a process that has ended.
     let election = node.election(LEASE).ttl(args.ttl).crash_witness(true);
@@ -56,7 +53,7 @@ async fn run(args: Args) -> Result<(), BoxError> {
 }
 
 /// Runs on the leader. An error ends the term.
-async fn refresh(term: Term, redis: Database<ConnectionManager>) -> Result<(), BoxError> {
+async fn refresh(term: Term, redis: Database) -> Result<(), BoxError> {
     let cache = term.open("prices", redis).await?;
     for version in 1_u64.. {
         match cache.set(CACHE, format!("version {version} of fence token {}", term.fence())).await {
@@ -73,7 +70,7 @@ async fn refresh(term: Term, redis: Database<ConnectionManager>) -> Result<(), B
 }
 
 /// Runs on every replica. A reader needs neither the lease nor a token.
-async fn read(mut redis: ConnectionManager) {
+async fn read(mut redis: Connection) {
     loop {
         match redis.get::<_, Option<String>>(CACHE).await {
             Ok(Some(prices)) => println!("read {prices}"),
@@ -82,11 +79,4 @@ async fn read(mut redis: ConnectionManager) {
         }
         sleep(INTERVAL).await;
     }
-}
-
-async fn connect(url: &str) -> redis::RedisResult<ConnectionManager> {
-    // The defaults are at most a second, which a busy host exceeds.
-    let timeout = Some(Duration::from_secs(30));
-    let config = ConnectionManagerConfig::new().set_connection_timeout(timeout).set_response_timeout(timeout);
-    Client::open(url)?.get_connection_manager_with_config(config).await
 }

@@ -1,11 +1,13 @@
 //! Writes to Redis, under a fence or under two locks.
 
 use super::interrupted::{PAUSE, next_holder, next_node, under_each_fault};
+use leasehold_fence::redis::Connection;
 use leasehold_testkit::{
     Proxy,
     faults::Framing,
     redis::{Redis, RedisServer},
 };
+use redis::aio::{ConnectionManager, ConnectionManagerConfig};
 
 recipe!("opened-redis");
 
@@ -25,7 +27,7 @@ async fn manager(url: &str) -> ConnectionManager {
 #[tokio::test]
 async fn an_interrupted_and_repeated_deposit_counts_once_beside_another() {
     let (server, proxy, url) = start().await;
-    let (proxied, direct) = (connect(&url).await.unwrap(), connect(&server.url()).await.unwrap());
+    let (proxied, direct) = (connect(&url).unwrap(), connect(&server.url()).unwrap());
     let mut trials = 0;
     under_each_fault(&proxy, async |trial| {
         trials += 1;
@@ -44,7 +46,7 @@ async fn an_interrupted_and_repeated_deposit_counts_once_beside_another() {
 #[tokio::test]
 async fn a_successor_keeps_each_deposit_that_a_former_holder_makes_meanwhile() {
     let server = Redis::new().start().await.unwrap();
-    let redis = connect(&server.url()).await.unwrap();
+    let redis = connect(&server.url()).unwrap();
     let trials = PAUSE.at_every_await(async |point| {
         server.cli(&["FLUSHALL"]);
         let (old, new) = (next_node("wallet/ada").await, next_node("wallet/ada").await);
@@ -58,9 +60,7 @@ async fn a_successor_keeps_each_deposit_that_a_former_holder_makes_meanwhile() {
 }
 
 /// `set_price` sets a missing price to 350, under the next term of `price-feed` on its node.
-async fn assert_the_successors_price_stays(
-    set_price: impl AsyncFn(Node, ConnectionManager) -> Result<(), BoxError>,
-) {
+async fn assert_the_successors_price_stays(set_price: impl AsyncFn(Node, &str) -> Result<(), BoxError>) {
     let (server, proxy, url) = start().await;
     let direct = Database::new(manager(&server.url()).await);
     let price = || server.cli(&["GET", "{prices}:tea"]).text();
@@ -69,18 +69,18 @@ async fn assert_the_successors_price_stays(
         let (old, new) = (next_node("price-feed").await, next_holder("price-feed").await);
         let successor =
             async { new.guard.term().open("prices", direct.clone()).await?.set("{prices}:tea", 400).await };
-        trial.run(set_price(old, manager(&url).await), successor).await.rival.unwrap();
+        trial.run(set_price(old, &url), successor).await.rival.unwrap();
         assert_eq!(price(), "400", "I1");
     })
     .await;
     server.cli(&["DEL", "{prices}:tea"]);
-    set_price(next_node("price-feed").await, manager(&url).await).await.unwrap();
+    set_price(next_node("price-feed").await, &url).await.unwrap();
     assert_eq!(price(), "350");
 }
 
 #[tokio::test]
 async fn no_late_write_lands_through_an_opened_database() {
-    assert_the_successors_price_stays(async |node, connection| {
+    assert_the_successors_price_stays(async |node, url| {
         recipe_block!("api-opened-redis");
         Ok(())
     })
@@ -89,7 +89,8 @@ async fn no_late_write_lands_through_an_opened_database() {
 
 #[tokio::test]
 async fn no_late_write_lands_through_the_plain_adapter() {
-    assert_the_successors_price_stays(async |node, connection| {
+    assert_the_successors_price_stays(async |node, url| {
+        let connection = Connection::from_url(url)?;
         let guard = node.lease("price-feed").acquire().await?;
         let term = guard.term().clone();
         recipe_block!("api-plain-redis");

@@ -4,8 +4,8 @@
 //!
 //! `cargo run -p switching --bin wallets redis://127.0.0.1`
 //!
-//! Needs `leasehold` and `leasehold-fence` with their features `redis`, `redis` with `connection-manager`,
-//! `anyhow`, `axum` and `tracing-subscriber`.
+//! Needs `leasehold` and `leasehold-fence` with their features `redis`, `anyhow`, `axum` and
+//! `tracing-subscriber`.
 
 use anyhow::Context;
 use axum::{
@@ -18,9 +18,8 @@ use axum::{
 use leasehold::{HoldError, LeaseGuard, Node, shutdown::Signals};
 use leasehold_fence::{
     ResourceName, Retirement,
-    redis::{Database, FencedScript, Opened, retire},
+    redis::{Connection, Database, FencedScript, Opened, retire},
 };
-use redis::aio::{ConnectionManager, ConnectionManagerConfig};
 use std::time::Duration;
 use tokio::{
     net::TcpListener,
@@ -40,9 +39,7 @@ async fn main() -> anyhow::Result<()> {
     let mut signals = Signals::install()?;
     let url = std::env::args().nth(1).context("usage: wallets redis://HOST")?;
     let node = Node::connect(&url).await?;
-    let limit = Some(Duration::from_secs(5));
-    let config = ConnectionManagerConfig::new().set_connection_timeout(limit).set_response_timeout(limit);
-    let connection = redis::Client::open(url)?.get_connection_manager_with_config(config).await?;
+    let connection = Connection::from_url(&url)?;
     let redis = Database::new(connection.clone());
     tokio::spawn(keep_retiring_marks(connection));
 
@@ -64,7 +61,7 @@ async fn main() -> anyhow::Result<()> {
 }
 
 /// Replaces the old marks by one floor for all wallets. Every replica may do so, at any time.
-async fn keep_retiring_marks(mut redis: ConnectionManager) -> anyhow::Result<()> {
+async fn keep_retiring_marks(mut redis: Connection) -> anyhow::Result<()> {
     let resource = ResourceName::new("wallets")?;
     loop {
         sleep(KEEP).await;
@@ -89,13 +86,13 @@ async fn deposit(
 #[derive(Clone)]
 struct Wallets {
     node: Node,
-    redis: Database<ConnectionManager>,
+    redis: Database,
 }
 
 /// A wallet that no other request can open. An early return drops it, which releases its lock.
 struct OpenWallet {
     owner: String,
-    data: Opened<ConnectionManager>,
+    data: Opened,
     lock: LeaseGuard,
 }
 

@@ -4,11 +4,13 @@
 //!
 //! <!-- recipe: api-opened-redis -->
 //! ```no_run
-//! # async fn example(node: leasehold::Node, connection: redis::aio::ConnectionManager) -> Result<(), leasehold::BoxError> {
+//! # async fn example(node: leasehold::Node, url: &str) -> Result<(), leasehold::BoxError> {
 //! use leasehold_fence::redis::Database;
 //!
+//! let redis = Database::from_url(url)?; // once for the process
+//!
 //! let lock = node.lease("price-feed").acquire().await?;
-//! let prices = lock.term().open("prices", Database::new(connection)).await?;
+//! let prices = lock.term().open("prices", redis.clone()).await?;
 //! // No former holder can write between this read and the write.
 //! if prices.get::<Option<u64>>("{prices}:tea").await?.is_none() {
 //!     prices.set("{prices}:tea", 350).await?;
@@ -31,6 +33,7 @@
 //! * Atomicity of your own scripts: if a script fails half-way, Redis does not roll it back.
 
 mod answer;
+mod connection;
 mod database;
 mod error;
 mod keys;
@@ -38,7 +41,10 @@ mod opened;
 mod requests;
 mod retire;
 mod script;
+mod sentinels;
+mod url;
 
+pub use connection::Connection;
 pub use database::Database;
 pub use opened::Opened;
 pub use retire::retire;
@@ -51,7 +57,7 @@ use std::time::Duration;
 
 /// Data in Redis that is written under one lease.
 ///
-/// `C` is your own connection: a `MultiplexedConnection`, a `ConnectionManager` or a `ClusterConnection`.
+/// `C` is a [`Connection`], or your own: a `MultiplexedConnection`, a `ConnectionManager` or a `ClusterConnection`.
 /// Each write sends one command, or two if the server has not cached the script. Cloning is as cheap as
 /// cloning the connection.
 ///
@@ -69,7 +75,7 @@ use std::time::Duration;
 /// # Examples
 /// <!-- recipe: api-plain-redis -->
 /// ```no_run
-/// # async fn example(term: leasehold::Term, connection: redis::aio::ConnectionManager) -> Result<(), leasehold::BoxError> {
+/// # async fn example(term: leasehold::Term, connection: leasehold_fence::redis::Connection) -> Result<(), leasehold::BoxError> {
 /// use leasehold_fence::{Mark, redis::Fenced};
 ///
 /// let prices = Fenced::new(connection, Mark::new("prices", term.name())?);
@@ -91,7 +97,7 @@ impl<C: ConnectionLike + Clone + Send + Sync> Fenced<C> {
     /// in its keys, such as `{prices}:all` for the resource `prices`.
     #[must_use]
     pub fn new(connection: C, mark: Mark) -> Self {
-        let mark_key = keys::floors(&mark.resource) + mark.lease.as_str();
+        let mark_key = keys::mark(&mark);
         Self { connection, mark, mark_key }
     }
 

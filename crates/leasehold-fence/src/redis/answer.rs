@@ -52,10 +52,9 @@ pub(super) fn read(
             FencedError::unknown("the client has sent the write again, and only its first copy counts")
         }
         "lost" => FencedError::failed(format!(
-            "key {}{} no longer has the requests of this term, so only a new term can write: the server has \
+            "key {} no longer has the requests of this term, so only a new term can write: the server has \
              lost data, or the mark was retired",
-            keys::requests_prefix(&mark.resource),
-            mark.lease.as_str()
+            keys::requests(mark)
         )),
         // The write itself failed. Redis does not roll back what it had done until then.
         "work" if is_atomic => FencedError::failed(server_error),

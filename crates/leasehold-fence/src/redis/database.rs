@@ -1,14 +1,14 @@
 //! Redis as a resource that a term opens.
 
 use super::{
-    Opened,
-    error::{for_retry, map_request_error},
-    keys,
-    requests::{Requests, Step},
+    Connection, Opened,
+    error::map_request_error,
+    requests::{self, Requests, Step},
 };
-use ::redis::{Value, aio::ConnectionLike};
+use crate::probe::as_no_answer;
+use ::redis::aio::ConnectionLike;
 use leasehold_core::{
-    FencedError,
+    FencedError, Mark,
     resource::{Access, Resource},
 };
 use std::{fmt, sync::OnceLock};
@@ -36,24 +36,34 @@ use std::{fmt, sync::OnceLock};
 /// * A write to a server that is away or read-only is `Unknown`, and later calls wait until that server
 ///   accepts writes. A read waits for a primary too.
 /// * At a full server, writes other than deletions fail, and the health probe takes that for an outage.
-/// * A `ConnectionManager` stays on a former primary that keeps its connections open, and its replica then
-///   hands its work over. If all replicas are affected, run `CLIENT KILL TYPE normal` on that server.
 /// * Redis replicates asynchronously, so a failover can lose confirmed writes.
 #[derive(Clone)]
-pub struct Database<C> {
+pub struct Database<C = Connection> {
     connection: C,
-    /// A key that never exists, on the server of the resource for which this value was opened.
-    probe_key: OnceLock<String>,
+    /// The mark for which this value was first opened. Probes use its keys, and so its server and its rights.
+    mark: OnceLock<Mark>,
+}
+
+impl Database {
+    /// Creates a database that dials `url` when it is first used, reconnects, and follows a failover.
+    /// [`Connection::from_url`] lists the forms of the URL.
+    ///
+    /// # Errors
+    /// [`FencedError::Failed`] if the URL is malformed.
+    pub fn from_url(url: &str) -> Result<Self, FencedError> {
+        Connection::from_url(url).map(Self::new)
+    }
 }
 
 impl<C: ConnectionLike + Clone + Send + Sync + 'static> Database<C> {
-    /// Uses your connection, which should reconnect by itself, as a `ConnectionManager` and a
-    /// `ClusterConnection` do. Once a `MultiplexedConnection` is broken, each term fails to use it.
+    /// Uses a [`Connection`], which you can make from a `redis::Client`, or any other connection.
     ///
-    /// The connection's timeouts apply, and a write that exceeds them is `Unknown`.
+    /// Another connection must reconnect by itself, and its own timeouts apply. A `MultiplexedConnection`
+    /// never reconnects. A `ConnectionManager` gives up for good after six refused logins, unless you raise its
+    /// number of retries. It also stays on a former primary that keeps its connections open.
     #[must_use]
     pub fn new(connection: C) -> Self {
-        Self { connection, probe_key: OnceLock::new() }
+        Self { connection, mark: OnceLock::new() }
     }
 }
 
@@ -61,9 +71,9 @@ impl<C: ConnectionLike + Clone + Send + Sync + 'static> Resource for Database<C>
     type Handle = Opened<C>;
 
     async fn open(&self, access: Access) -> Result<Opened<C>, FencedError> {
-        self.probe_key.get_or_init(|| keys::requests_prefix(&access.mark().resource));
+        self.mark.get_or_init(|| access.mark().clone());
         let requests = Requests::new(self.connection.clone(), access);
-        requests.update_record(Step::Open, 0).await?;
+        requests.access.own_step(requests.update_record(Step::Open, 0).await)?;
         Ok(Opened::new(requests))
     }
 
@@ -72,13 +82,12 @@ impl<C: ConnectionLike + Clone + Send + Sync + 'static> Resource for Database<C>
     }
 
     async fn probe(&self) -> Result<(), FencedError> {
-        let command = match self.probe_key.get() {
-            // This write changes nothing, but a former primary refuses it.
-            Some(key) => redis::cmd("SET").arg(key).arg("").arg("XX").clone(),
-            None => redis::cmd("PING"),
+        let mut connection = self.connection.clone();
+        let result = match self.mark.get() {
+            Some(mark) => requests::probe(&mut connection, mark).await,
+            None => redis::cmd("PING").exec_async(&mut connection).await.map_err(map_request_error),
         };
-        let reply = self.connection.clone().req_packed_command(&command).await;
-        reply.and_then(Value::extract_error).map(drop).map_err(|error| for_retry(map_request_error(error)))
+        result.map_err(as_no_answer)
     }
 }
 

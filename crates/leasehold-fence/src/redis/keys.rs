@@ -1,6 +1,16 @@
 //! The keys that are kept beside the user's data.
 
-use leasehold_core::ResourceName;
+use leasehold_core::{Mark, ResourceName};
+
+/// Returns the default key of a mark.
+pub(super) fn mark(mark: &Mark) -> String {
+    floors(&mark.resource) + mark.lease.as_str()
+}
+
+/// Returns the key of the record of requests that belongs to a mark.
+pub(super) fn requests(mark: &Mark) -> String {
+    requests_prefix(&mark.resource) + mark.lease.as_str()
+}
 
 /// Returns the key of a resource's floors, the highest tokens of its removed marks. It is also the prefix of
 /// the marks' default keys.

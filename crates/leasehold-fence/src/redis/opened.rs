@@ -1,6 +1,7 @@
 //! The reads and writes of a term that has opened Redis.
 
 use super::{
+    Connection,
     requests::Requests,
     script::{FencedScript, expiry_millis, one_command},
 };
@@ -18,7 +19,7 @@ use std::{fmt, time::Duration};
 ///
 /// See the [module documentation](super) for an example.
 #[derive(Clone)]
-pub struct Opened<C> {
+pub struct Opened<C = Connection> {
     requests: Requests<C>,
 }
 

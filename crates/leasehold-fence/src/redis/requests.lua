@@ -108,17 +108,32 @@ function steps.cancel()
   return {'spent'}
 end
 
+-- A key of the wrong type concerns one lease on all replicas, so it does not fail a probe.
+local function is_refusal(reply)
+  return type(reply) == 'table' and reply.err and not string.find(reply.err, 'WRONGTYPE', 1, true)
+end
+
+-- Its write changes nothing, but a replica and a full server refuse it.
+function steps.probe()
+  local mark = redis.pcall('GET', KEYS[1])
+  if is_refusal(mark) then return {'record', mark.err} end
+  for _, reply in pairs({redis.pcall('GETRANGE', KEYS[2], 0, 0), redis.pcall('SET', KEYS[1], '', mark and 'NX' or 'XX')}) do
+    if is_refusal(reply) then return {'record', reply.err} end
+  end
+  return {'done'}
+end
+
 -- A full server must still let a term free its memory, but take no new data and no new record.
 local function must_pass_full_server()
   if step == 'write' then return ARGV[first_arg] == 'DEL' or ARGV[first_arg] == 'HDEL' end
-  return step ~= 'read' and read_record().term ~= ''
+  return step ~= 'read' and step ~= 'probe' and read_record().term ~= ''
 end
 
 local done, reply = pcall(function()
   -- The server applies maxmemory only to a script's first write. This one changes nothing, and is always allowed.
   if must_pass_full_server() then redis.pcall('PERSIST', KEYS[2]) end
-  -- A term cancels a write also after its token was refused.
-  return step ~= 'cancel' and check_all() or steps[step]()
+  -- A term cancels a write also after its token was refused, and a probe has no token.
+  return step ~= 'cancel' and step ~= 'probe' and check_all() or steps[step]()
 end)
 if not done then reply = {'record', message_of(reply)} end
 -- A client of a Cluster looks for the new primary only if the whole script fails in this way.

@@ -24,6 +24,7 @@ pub(super) enum Step {
     Write,
     Settle,
     Cancel,
+    Probe,
 }
 
 impl Step {
@@ -34,6 +35,7 @@ impl Step {
             Self::Write => "write",
             Self::Settle => "settle",
             Self::Cancel => "cancel",
+            Self::Probe => "probe",
         }
     }
 }
@@ -64,14 +66,14 @@ impl<C: ConnectionLike + Clone + Send + Sync + 'static> Requests<C> {
         let to_token = |(mark, fence): &(Mark, Fence)| Token {
             fence: *fence,
             mark: mark.clone(),
-            key: keys::floors(&mark.resource) + mark.lease.as_str(),
+            key: keys::mark(mark),
         };
         let mut tokens: Vec<_> = access.tokens().iter().map(to_token).collect();
         tokens.sort_by_key(|token| token.mark != *mark);
         Self {
             connection,
             tokens: tokens.into(),
-            record_key: keys::requests_prefix(&mark.resource) + mark.lease.as_str(),
+            record_key: keys::requests(mark),
             term_id: format!("{} {}", access.fence(), attempt.unwrap_or_default()),
             access,
         }
@@ -138,7 +140,7 @@ impl<C: ConnectionLike + Clone + Send + Sync + 'static> Requests<C> {
         match self.send(one_command(), call).await {
             Err(error) if never_reconnects && is_connection_dropped(&error) => Err(FencedError::failed(
                 "the connection to Redis is broken, and a MultiplexedConnection never reconnects: use a \
-                 ConnectionManager",
+                 ConnectionManager, or `Database::from_url`",
             )),
             reply => reply.and_then(|reply| self.read_reply(one_command(), reply)).map_err(for_retry),
         }
@@ -173,4 +175,17 @@ impl<C: ConnectionLike + Clone + Send + Sync + 'static> Requests<C> {
         let token = self.tokens.get(answer::position_of_token(&reply)).unwrap_or(&self.tokens[0]);
         answer::read(reply, token.fence, &token.mark, &token.key, script.is_one_command())
     }
+}
+
+/// Runs a script that needs what a term's requests need, and changes nothing.
+pub(super) async fn probe(
+    connection: &mut (impl ConnectionLike + Send),
+    mark: &Mark,
+) -> Result<(), FencedError> {
+    let script = &one_command().numbered;
+    let key = keys::mark(mark);
+    let mut call = script.begin(&[&key, &keys::requests(mark)], &[""; 0])?;
+    call.arg(Fence::FIRST.get()).arg(MAX_JUMP).arg(Step::Probe.as_str()).arg("").arg(0).arg(0);
+    let reply = script.send(connection, call).await.map_err(map_request_error)?;
+    answer::read(reply, Fence::FIRST, mark, &key, true).map(drop)
 }

@@ -1,6 +1,7 @@
 //! Redis as a resource that a term opens.
 
 mod clients;
+mod dialling;
 mod link;
 mod transfers;
 

@@ -1,0 +1,284 @@
+//! A connection that dials by itself, and again whenever its server is of no use.
+
+use super::{
+    sentinels::find_primary,
+    url::{Settings, Topology, Url},
+};
+use ::redis::{
+    AsyncConnectionConfig, Client, Cmd, ErrorKind, Pipeline, RedisError, RedisFuture, RedisResult, Value,
+    aio::{ConnectionLike, MultiplexedConnection},
+    cluster::ClusterConfig,
+    cluster_async::ClusterConnection,
+};
+use leasehold_core::{
+    FencedError,
+    driver::address::Host,
+    sync::{AbortOnDrop, lock, spawn},
+};
+use std::{
+    fmt, io,
+    sync::{
+        Arc, Mutex, Weak,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
+    time::Duration,
+};
+use tokio::time::{Instant, sleep};
+
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
+/// For this long, callers get the error of the last dial, so that they do not dial one after the other.
+const REDIAL_PAUSE: Duration = Duration::from_millis(100);
+/// A former primary accepts writes for about ten more seconds, and then loses them.
+const SENTINEL_POLL_INTERVAL: Duration = Duration::from_millis(500);
+/// The codes of the errors after which another connection may lead to a better server, or log in anew.
+const REDIAL_CODES: [&str; 4] = ["READONLY", "MASTERDOWN", "REDIRECT", "NOAUTH"];
+
+/// A connection to Redis or Valkey that dials by itself, and follows a failover. Clones share it.
+///
+/// Pass it to [`Database::new`](super::Database::new). It also works with the commands of the crate `redis`,
+/// with [`Fenced`](super::Fenced) and with [`retire`](super::retire()).
+///
+/// # Reconnecting
+/// The first request dials. The next request dials again if the connection breaks, if a response takes more
+/// than 10 s, or if the server has become a replica. That looks up the host's name anew, and never gives up.
+/// A dial may take 5 s. Only in a Cluster is a request ever sent twice.
+///
+/// With Sentinel, the sentinels are also asked twice a second whether the primary has changed. Until then, a
+/// former primary may confirm writes that it will lose.
+///
+/// A login that is refused from the start is a mistake, and fails at once. If a login has succeeded before, its
+/// refusal counts as an outage, which an opened database waits out.
+#[derive(Clone)]
+pub struct Connection(Arc<Shared>);
+
+struct Shared {
+    target: Target,
+    current: Mutex<Option<Arc<Dialled>>>,
+    /// The last dial's error and its time. Whoever dials holds this lock.
+    last_failure: tokio::sync::Mutex<Option<(RedisError, Instant)>>,
+    has_logged_in: AtomicBool,
+}
+
+enum Target {
+    Client(Box<Client>),
+    Server(Host, Settings),
+    Sentinel { sentinels: Vec<Connection>, name: String, settings: Settings },
+    Cluster(Vec<Host>, Settings),
+}
+
+/// The result of one dial.
+enum Dialled {
+    Server(MultiplexedConnection),
+    Primary { connection: MultiplexedConnection, _follower: AbortOnDrop },
+    Cluster(ClusterConnection),
+}
+
+impl Connection {
+    /// Creates a connection from a URL, and does not dial yet.
+    ///
+    /// | deployment | URL |
+    /// |---|---|
+    /// | one server, or one endpoint | `redis://[[USER]:PASSWORD@]HOST[:6379][/DB]` |
+    /// | Sentinel | `redis+sentinel://HOST[:26379],HOST,…/PRIMARY_NAME[/DB]` |
+    /// | Cluster | `redis+cluster://HOST[:6379],HOST,…` |
+    ///
+    /// Write `rediss` for TLS. The parameters `db`, `password_file`, `password_env`, `ca`, `cert`, `key`,
+    /// `sentinel_user` and `sentinel_password` mean the same as for a store of leases. Files are read again for
+    /// each dial. A store's `prefix`, `wait` and timeouts are ignored, so its URL can be used. For any other
+    /// setting, or a Unix socket, convert a [`Client`] with `from`.
+    ///
+    /// # Errors
+    /// [`FencedError::Failed`] if the URL is malformed, or names a file or a variable that cannot be read.
+    pub fn from_url(url: &str) -> Result<Self, FencedError> {
+        let Url { topology, settings } =
+            Url::parse(url).map_err(|error| FencedError::failed(error.to_string()))?;
+        Ok(Self::to(match topology {
+            Topology::Server(host) => Target::Server(host, settings),
+            Topology::Cluster(hosts) => Target::Cluster(hosts, settings),
+            Topology::Sentinel { hosts, settings: of_sentinels, name } => {
+                let connect = |host| Self::to(Target::Server(host, of_sentinels.clone()));
+                Target::Sentinel { sentinels: hosts.into_iter().map(connect).collect(), name, settings }
+            }
+        }))
+    }
+
+    fn to(target: Target) -> Self {
+        Self(Arc::new(Shared {
+            target,
+            current: Mutex::default(),
+            last_failure: tokio::sync::Mutex::default(),
+            has_logged_in: AtomicBool::new(false),
+        }))
+    }
+
+    fn current(&self) -> Option<Arc<Dialled>> {
+        lock(&self.0.current).clone()
+    }
+
+    async fn get(&self) -> RedisResult<Arc<Dialled>> {
+        if let Some(dialled) = self.current() {
+            return Ok(dialled);
+        }
+        let mut last_failure = self.0.last_failure.lock().await;
+        if let Some(dialled) = self.current() {
+            return Ok(dialled);
+        }
+        if let Some((error, at)) = &*last_failure
+            && at.elapsed() < REDIAL_PAUSE
+        {
+            return Err(error.clone());
+        }
+        // The box keeps the dial out of the future of each request.
+        match Box::pin(self.dial()).await {
+            Ok(dialled) => {
+                self.0.has_logged_in.store(true, Relaxed);
+                *lock(&self.0.current) = Some(dialled.clone());
+                Ok(dialled)
+            }
+            Err(error) => {
+                let error = if self.0.has_logged_in.load(Relaxed) { as_outage(error) } else { error };
+                *last_failure = Some((error.clone(), Instant::now()));
+                Err(error)
+            }
+        }
+    }
+
+    async fn dial(&self) -> RedisResult<Arc<Dialled>> {
+        Ok(match &self.0.target {
+            Target::Client(client) => Arc::new(Dialled::Server(connect(client).await?)),
+            Target::Server(host, settings) => {
+                Arc::new(Dialled::Server(connect(&settings.client(host)?).await?))
+            }
+            Target::Cluster(hosts, settings) => {
+                let config = ClusterConfig::new().set_connection_timeout(CONNECT_TIMEOUT);
+                let config = config.set_response_timeout(RESPONSE_TIMEOUT);
+                let client = settings.cluster_client(hosts)?;
+                Arc::new(Dialled::Cluster(client.get_async_connection_with_config(config).await?))
+            }
+            Target::Sentinel { sentinels, name, settings } => {
+                let primary = find_primary(sentinels, name).await?;
+                let connection = connect(&settings.client(&primary.host)?).await?;
+                let failover = until_failover(sentinels.clone(), name.clone(), primary.epoch);
+                let shared = Arc::downgrade(&self.0);
+                Arc::new_cyclic(|dialled: &Weak<Dialled>| {
+                    let dialled = dialled.clone();
+                    let follower = spawn(async move {
+                        failover.await;
+                        if let (Some(shared), Some(dialled)) = (shared.upgrade(), dialled.upgrade()) {
+                            shared.discard(&dialled);
+                        }
+                    });
+                    Dialled::Primary { connection, _follower: follower.into() }
+                })
+            }
+        })
+    }
+
+    /// Discards the connection if the replies show that it is of no more use.
+    fn inspect(&self, dialled: &Arc<Dialled>, replies: Result<&[Value], &RedisError>) {
+        let needs_redial = |code: &str| REDIAL_CODES.contains(&code);
+        let is_useless = match replies {
+            Ok(replies) => replies
+                .iter()
+                .any(|reply| matches!(reply, Value::ServerError(error) if needs_redial(error.code()))),
+            Err(error) => error.code().is_none_or(needs_redial),
+        };
+        if is_useless {
+            self.0.discard(dialled);
+        }
+    }
+}
+
+impl Shared {
+    /// Requests that are under way on this connection go on.
+    fn discard(&self, dialled: &Arc<Dialled>) {
+        let mut current = lock(&self.current);
+        if current.as_ref().is_some_and(|current| Arc::ptr_eq(current, dialled)) {
+            *current = None;
+        }
+    }
+}
+
+async fn connect(client: &Client) -> RedisResult<MultiplexedConnection> {
+    let config = AsyncConnectionConfig::new()
+        .set_connection_timeout(Some(CONNECT_TIMEOUT))
+        .set_response_timeout(Some(RESPONSE_TIMEOUT));
+    client.get_multiplexed_async_connection_with_config(&config).await
+}
+
+async fn until_failover(sentinels: Vec<Connection>, name: String, epoch: u64) {
+    loop {
+        sleep(SENTINEL_POLL_INTERVAL).await;
+        if find_primary(&sentinels, &name).await.is_ok_and(|primary| primary.epoch > epoch) {
+            return;
+        }
+    }
+}
+
+/// Settings that have worked before are no mistake, whatever the server says now.
+fn as_outage(error: RedisError) -> RedisError {
+    if error.kind() == ErrorKind::Io {
+        return error;
+    }
+    io::Error::new(io::ErrorKind::ConnectionRefused, format!("cannot connect to Redis again: {error}")).into()
+}
+
+/// Dials the server of `client`, with its login and its certificates.
+impl From<Client> for Connection {
+    fn from(client: Client) -> Self {
+        Self::to(Target::Client(Box::new(client)))
+    }
+}
+
+impl ConnectionLike for Connection {
+    fn req_packed_command<'a>(&'a mut self, command: &'a Cmd) -> RedisFuture<'a, Value> {
+        Box::pin(async move {
+            let dialled = self.get().await?;
+            let reply = match &*dialled {
+                Dialled::Server(connection) | Dialled::Primary { connection, .. } => {
+                    connection.clone().req_packed_command(command).await
+                }
+                Dialled::Cluster(connection) => connection.clone().req_packed_command(command).await,
+            };
+            self.inspect(&dialled, reply.as_ref().map(std::slice::from_ref));
+            reply
+        })
+    }
+
+    fn req_packed_commands<'a>(
+        &'a mut self,
+        pipeline: &'a Pipeline,
+        offset: usize,
+        count: usize,
+    ) -> RedisFuture<'a, Vec<Value>> {
+        Box::pin(async move {
+            let dialled = self.get().await?;
+            let replies = match &*dialled {
+                Dialled::Server(connection) | Dialled::Primary { connection, .. } => {
+                    connection.clone().req_packed_commands(pipeline, offset, count).await
+                }
+                Dialled::Cluster(connection) => {
+                    connection.clone().req_packed_commands(pipeline, offset, count).await
+                }
+            };
+            self.inspect(&dialled, replies.as_deref());
+            replies
+        })
+    }
+
+    fn get_db(&self) -> i64 {
+        match &self.0.target {
+            Target::Client(client) => client.get_connection_info().redis_settings().db(),
+            Target::Server(_, settings)
+            | Target::Sentinel { settings, .. }
+            | Target::Cluster(_, settings) => settings.database.into(),
+        }
+    }
+}
+
+impl fmt::Debug for Connection {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Connection").finish_non_exhaustive()
+    }
+}
