@@ -306,6 +306,15 @@ impl BucketDocuments {
         let no_retries = RetryConfig { max_retries: 0, ..RetryConfig::default() };
         let store_without_retries = builder.with_retry(no_retries).build();
         let store_without_retries = store_without_retries.map_err(|error| config_error(&error))?;
-        Self::open(Arc::new(store), Arc::new(store_without_retries), config, Some(wire)).await
+        let result =
+            Self::open(Arc::new(store), Arc::new(store_without_retries), config, Some(wire.clone())).await;
+        // Opening begins with writes, which are not repeated on a new connection. So only the next attempt to open
+        // can leave a silent address.
+        if let Err(error) = &result
+            && matches!(error.kind(), StoreErrorKind::Unreachable | StoreErrorKind::TimedOut(_))
+        {
+            wire.doubt_address();
+        }
+        result
     }
 }

@@ -19,7 +19,7 @@ use leasehold_core::{
     BootClock, Clock,
     driver::{
         ServerClock,
-        link::{Limits, Pool, Reply},
+        link::{Dialer, Limits, Pool, Reply},
     },
 };
 use leasehold_net::{Connector, TlsClient};
@@ -59,6 +59,7 @@ struct Shared {
     tls: TlsClient,
     /// Holds the current hyper client, and replaces it if it stops responding.
     pool: Pool<Connections>,
+    dialer: Dialer,
     clock: ServerClock,
     limits: Limits,
     /// Whether the service announced that it will delete one of our objects.
@@ -76,6 +77,7 @@ impl Wire {
         let shared = Arc::new(Shared {
             tls,
             pool: Pool::default(),
+            dialer: Dialer::default(),
             clock: ServerClock::default(),
             limits,
             has_expiration_rule: AtomicBool::new(false),
@@ -86,6 +88,11 @@ impl Wire {
 
     pub(crate) fn limits(&self) -> &Limits {
         &self.shared.limits
+    }
+
+    /// Makes this process try the service's other addresses before that of the latest connection.
+    pub(crate) fn doubt_address(&self) {
+        self.shared.dialer.doubt();
     }
 
     /// Returns how often the service has refused the keys.
@@ -105,8 +112,10 @@ impl Wire {
 }
 
 /// Creates a hyper client with the current certificates.
-fn build_client(tls: &TlsClient) -> Result<Connections, HttpError> {
-    let connector = leasehold_net::connector(Tcp::new(), Some(tls))
+fn build_client(tls: &TlsClient, dialer: &Dialer) -> Result<Connections, HttpError> {
+    // The pool asks for a further client only after it has retired the last.
+    dialer.doubt();
+    let connector = leasehold_net::connector_with(Tcp::new(), Some(tls), dialer.clone())
         .map_err(|kind| HttpError::new(HttpErrorKind::Connect, kind))?;
     Ok(Client::builder(TokioExecutor::new()).pool_idle_timeout(IDLE_TIMEOUT).build(connector))
 }
@@ -132,7 +141,7 @@ impl Shared {
     /// Sends a request, subject to the request timeout. A slow read is hedged on a new connection.
     async fn send(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
         let limits = &self.limits;
-        let connect = || build_client(&self.tls);
+        let connect = || build_client(&self.tls, &self.dialer);
         let hedge_delay = limits.renewal_patience().max(MIN_HEDGE_DELAY);
         let attempt = |connections| self.send_once(connections, request.clone());
         match self.pool.send(limits, hedge_delay, request.method().is_safe(), connect, attempt).await {

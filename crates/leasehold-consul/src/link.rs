@@ -21,7 +21,7 @@ use leasehold_core::{
     driver::{
         ServerClock,
         address::Host,
-        link::{Limits, Pool, Reply, is_renewal},
+        link::{Dialer, Limits, Pool, Reply, is_renewal},
     },
 };
 use std::{
@@ -54,6 +54,7 @@ const TCP_ROUND_TRIPS: u32 = 1;
 pub(crate) struct Link {
     config: Config,
     pool: Pool<Connections>,
+    dialer: Dialer,
     /// The permits for extra renewals. All sets of connections share them, so that an agent which stands still
     /// does not get as many connections again with each set.
     extra_permits: Semaphore,
@@ -94,6 +95,7 @@ impl Link {
         Self {
             config: config.clone(),
             pool: Pool::default(),
+            dialer: Dialer::default(),
             extra_permits: Semaphore::new(MAX_EXTRA_RENEWALS),
             clock: ServerClock::default(),
         }
@@ -122,7 +124,9 @@ impl Link {
     }
 
     fn new_connections(&self) -> Result<Connections, Failure> {
-        Connections::new(&self.config).map_err(Failure::config)
+        // The pool asks for a further set only after it has retired the last.
+        self.dialer.doubt();
+        Connections::new(&self.config, self.dialer.clone()).map_err(Failure::config)
     }
 
     /// Returns the current set of connections, and creates one if there is none.
@@ -248,7 +252,7 @@ impl Link {
 }
 
 impl Connections {
-    fn new(config: &Config) -> Result<Self, StoreErrorKind> {
+    fn new(config: &Config, dialer: Dialer) -> Result<Self, StoreErrorKind> {
         let mut http = HttpConnector::new();
         http.set_connect_timeout(Some(config.limits.connect(TCP_ROUND_TRIPS)));
         http.set_keepalive(Some(KEEPALIVE));
@@ -258,7 +262,7 @@ impl Connections {
             .pool_timer(TokioTimer::new())
             .pool_idle_timeout(IDLE_TIMEOUT)
             .pool_max_idle_per_host(MAX_CONCURRENT_REQUESTS + MAX_EXTRA_RENEWALS)
-            .build(leasehold_net::connector(http, config.tls.as_ref())?);
+            .build(leasehold_net::connector_with(http, config.tls.as_ref(), dialer)?);
         Ok(Self { client, permits: Semaphore::new(MAX_CONCURRENT_REQUESTS) })
     }
 }

@@ -8,7 +8,7 @@ use hyper_util::client::legacy::connect::HttpConnector;
 use leasehold_core::{
     StoreErrorKind,
     driver::address::{Host, Secret, refuse},
-    driver::link::Limits,
+    driver::link::{Dialer, Limits},
 };
 use leasehold_net::{Connector, TlsClient};
 use std::{fmt, sync::Arc, time::Duration};
@@ -65,8 +65,8 @@ impl Config {
     }
 
     /// Returns the settings for a connection to a member, with the current certificates.
-    pub(crate) fn route(&self, member: &Host) -> Result<Route, StoreErrorKind> {
-        let mut route = Route::new(member, self.tls.clone())?;
+    pub(crate) fn route(&self, member: &Host, dialer: Dialer) -> Result<Route, StoreErrorKind> {
+        let mut route = Route::new(member, self.tls.clone(), dialer)?;
         route.endpoint = route
             .endpoint
             .connect_timeout(self.limits.connect(TCP_ROUND_TRIPS))
@@ -97,7 +97,7 @@ pub(crate) struct Route {
 }
 
 impl Route {
-    fn new(member: &Host, mut tls: Option<TlsClient>) -> Result<Self, StoreErrorKind> {
+    fn new(member: &Host, mut tls: Option<TlsClient>, dialer: Dialer) -> Result<Self, StoreErrorKind> {
         let uri_with_scheme = |scheme| {
             let uri = format!("{scheme}://{member}").parse::<Uri>();
             uri.or_else(|_| refuse("a host in the address is not a valid name or IP address"))
@@ -109,7 +109,7 @@ impl Route {
         if let Some(tls) = &mut tls {
             tls.protocol = Some("h2");
         }
-        let connector = leasehold_net::connector(HttpConnector::new(), tls.as_ref())?;
+        let connector = leasehold_net::connector_with(HttpConnector::new(), tls.as_ref(), dialer)?;
         Ok(Self { endpoint: Endpoint::from(plain_uri).origin(uri.clone()), connector, uri })
     }
 

@@ -3,6 +3,7 @@
 //! Any member can serve the whole cluster, so requests normally share a connection to the first that answers.
 //! A connection that fails or answers late is marked *unhealthy*, and later requests go to the next member.
 //! It becomes healthy again if it answers before another connection has replaced it.
+//! A name in the address may stand for several members, so a new connection to it tries another address first.
 //!
 //! To *hedge* a request is to send it on a second connection while the first has not answered. The delay
 //! before that is [`Limits::patience`], or [`Limits::renewal_patience`] for the urgent renewal of a lease.
@@ -18,8 +19,7 @@ use futures_util::{Stream, stream};
 use leasehold_core::{
     StoreErrorKind,
     driver::{
-        address::Host,
-        link::{Credentials, LOGIN, Limits, backoff, either_ok, first_ok, is_renewal},
+        link::{Credentials, Dialer, LOGIN, Limits, backoff, either_ok, first_ok, is_renewal},
         or_doubt,
     },
     sync::spawn,
@@ -71,6 +71,8 @@ pub(crate) struct Link {
     min_healthy_number: AtomicUsize,
     epoch: CurrentEpoch,
     dials: Arc<AtomicUsize>,
+    /// One for each member of the address.
+    dialers: Vec<Dialer>,
 }
 
 /// The state that carries over from one connection attempt to the next.
@@ -98,7 +100,7 @@ impl Link {
     pub(crate) fn new(config: &Config) -> Result<Self, StoreErrorKind> {
         // Report invalid hosts and certificates now, and not at the first request.
         for member in &config.members {
-            config.route(member)?;
+            config.route(member, Dialer::default())?;
         }
         Ok(Self {
             config: config.clone(),
@@ -109,6 +111,7 @@ impl Link {
             min_healthy_number: AtomicUsize::new(0),
             epoch: CurrentEpoch::default(),
             dials: Arc::default(),
+            dialers: config.members.iter().map(|_| Dialer::default()).collect(),
         })
     }
 
@@ -283,7 +286,7 @@ impl Link {
     pub(crate) async fn call_each<R: Request>(&self, request: R) -> Vec<Result<R::Response, Failure>> {
         let members = &self.config.members;
         let latest = self.healthy_connection();
-        let answers = members.iter().enumerate().map(async |(index, member)| {
+        let answers = (0..members.len()).map(async |index| {
             let shared_connection = latest.as_ref().filter(|latest| latest.number % members.len() == index);
             if let Some(connection) = shared_connection
                 && let Ok(token) = self.token(&connection.channel).await
@@ -292,7 +295,7 @@ impl Link {
                 return Ok(answer);
             }
 
-            let channel = self.connect_to(member).await?;
+            let channel = self.connect_to(index).await?;
             let token = self.token(&channel).await?;
             self.call_on_channel(&channel, request.clone(), token).await
         });
@@ -370,7 +373,10 @@ impl Link {
         let numbers = history.next_number..history.next_number + members.len();
         let attempt = || async {
             let attempts = numbers.clone().map(|number| async move {
-                let channel = self.connect_to(&members[number % members.len()]).await?;
+                let index = number % members.len();
+                // The previous connection to this member has failed, or is silent.
+                self.dialers[index].doubt();
+                let channel = self.connect_to(index).await?;
                 if members.len() > 1 {
                     probe(&channel, self.limits().request()).await?;
                 }
@@ -400,8 +406,10 @@ impl Link {
         Err(history.last_failure.clone().unwrap_or_else(|| Failure::timeout(Duration::ZERO)))
     }
 
-    async fn connect_to(&self, member: &Host) -> Result<Channel, Failure> {
-        let route = self.config.route(member).map_err(|kind| Failure::unsent(&kind))?;
+    /// Connects to the member at `index` in the address.
+    async fn connect_to(&self, index: usize) -> Result<Channel, Failure> {
+        let route = self.config.route(&self.config.members[index], self.dialers[index].clone());
+        let route = route.map_err(|kind| Failure::unsent(&kind))?;
         let dials = self.dials.clone();
         let on_dial = move || {
             dials.fetch_add(1, Ordering::Release);

@@ -22,7 +22,7 @@ use kube::{
     Client, Config, Error,
     client::{Body, ConfigExt, RustlsTlsError},
 };
-use leasehold_core::driver::ServerClock;
+use leasehold_core::driver::{ServerClock, link::Dialer};
 use leasehold_net::{Direct, ensure_provider};
 use percent_encoding::percent_decode_str;
 use std::{io, sync::Arc, time::Duration};
@@ -30,11 +30,11 @@ use tokio::time::timeout;
 use tower::{BoxError, Layer, ServiceBuilder, ServiceExt, service_fn, util::BoxService};
 
 /// Builds a client with kube's layers for the URL and the credentials. Each response updates `clock`.
-pub(crate) fn build(config: &Config, clock: Arc<ServerClock>) -> kube::Result<Client> {
+pub(crate) fn build(config: &Config, clock: Arc<ServerClock>, dialer: &Dialer) -> kube::Result<Client> {
     ensure_provider();
     let http = legacy::Builder::new(TokioExecutor::new())
         .pool_timer(TokioTimer::new())
-        .build::<_, Body>(build_connector(config)?);
+        .build::<_, Body>(build_connector(config, dialer)?);
     let service = ServiceBuilder::new()
         .layer(config.base_uri_layer())
         .option_layer(config.auth_layer()?)
@@ -48,14 +48,18 @@ pub(crate) fn build(config: &Config, clock: Arc<ServerClock>) -> kube::Result<Cl
 /// timeout covers the tunnel and the handshake too.
 fn build_connector(
     config: &Config,
+    dialer: &Dialer,
 ) -> kube::Result<impl legacy::connect::Connect + Clone + Send + Sync + use<>> {
-    let tunnel = config.proxy_url.as_ref().map(|proxy| proxy_tunnel(config, proxy)).transpose()?;
+    let direct = direct_connector(dialer);
+    let tunnel =
+        config.proxy_url.as_ref().map(|proxy| proxy_tunnel(config, proxy, direct.clone())).transpose()?;
     let transport = service_fn(move |server: Uri| {
         let tunnel = tunnel.clone();
+        let direct = direct.clone();
         async move {
             match tunnel {
                 Some(tunnel) => Ok(tunnel.oneshot(server).await?),
-                None => direct_connector().oneshot(server).await.map(MaybeHttpsStream::Http),
+                None => direct.oneshot(server).await.map(MaybeHttpsStream::Http),
             }
         }
     });
@@ -74,17 +78,20 @@ fn timed_out() -> BoxError {
     io::Error::from(io::ErrorKind::TimedOut).into()
 }
 
-fn direct_connector() -> Direct {
+fn direct_connector(dialer: &Dialer) -> Direct {
     let mut tcp = HttpConnector::new();
     // Requests share a connection. With Nagle's algorithm, one would wait for the answer to another.
     tcp.set_nodelay(true);
-    Direct(tcp)
+    Direct { tcp, dialer: dialer.clone() }
 }
 
 /// Builds a connector that opens `CONNECT` tunnels through `proxy`, with the credentials in its URL.
-fn proxy_tunnel(config: &Config, proxy: &Uri) -> kube::Result<Tunnel<HttpsConnector<Direct>>> {
-    let tunnel =
-        Tunnel::new(proxy.clone(), config.rustls_https_connector_with_connector(direct_connector())?);
+fn proxy_tunnel(
+    config: &Config,
+    proxy: &Uri,
+    direct: Direct,
+) -> kube::Result<Tunnel<HttpsConnector<Direct>>> {
+    let tunnel = Tunnel::new(proxy.clone(), config.rustls_https_connector_with_connector(direct)?);
     Ok(match proxy_auth_header(proxy) {
         Some(credentials) => tunnel.with_auth(credentials),
         None => tunnel,

@@ -11,7 +11,7 @@ use k8s_openapi::api::coordination::v1::Lease;
 use kube::{Api, Client, Error, api::PostParams};
 use leasehold_core::driver::{
     ServerClock,
-    link::{Credentials, Limits, Pool, Reply, is_renewal},
+    link::{Credentials, Dialer, Limits, Pool, Reply, is_renewal},
 };
 use std::{
     sync::{
@@ -47,6 +47,7 @@ pub(crate) struct Link {
 struct Login {
     client_config: kube::Config,
     pool: Pool<Client>,
+    dialer: Dialer,
 }
 
 /// A response of the server, which may have an error status. Transport errors are never wrapped in this.
@@ -180,7 +181,9 @@ impl Link {
 
     /// Builds an HTTP client, which connects at its first request, and increments the generation.
     fn connect(&self, login: &Login) -> kube::Result<Client> {
-        let client = client::build(&login.client_config, self.clock.clone())?;
+        // The pool asks for a further client only after it has retired the last.
+        login.dialer.doubt();
+        let client = client::build(&login.client_config, self.clock.clone(), &login.dialer)?;
         self.generation.fetch_add(1, Ordering::Relaxed);
         Ok(client)
     }
@@ -203,5 +206,6 @@ async fn log_in(
         client_config = new_config;
     }
     let lifetime = plugin::resolve(&mut client_config.auth_info, is_first).await.map_err(NoCredentials)?;
-    Ok((Login { client_config, pool: Pool::default() }, lifetime.unwrap_or(DEFAULT_CREDENTIAL_LIFETIME)))
+    let login = Login { client_config, pool: Pool::default(), dialer: Dialer::default() };
+    Ok((login, lifetime.unwrap_or(DEFAULT_CREDENTIAL_LIFETIME)))
 }

@@ -18,6 +18,9 @@ mod verifier;
 #[doc(hidden)]
 pub use direct::Direct;
 #[cfg(feature = "http")]
+#[doc(hidden)]
+pub use proxy::connector_with;
+#[cfg(feature = "http")]
 pub use proxy::{Connector, Proxied, connector};
 #[doc(hidden)]
 pub use tls::ensure_provider;

@@ -18,6 +18,7 @@ use leasehold_core::{
     StoreErrorKind,
     driver::{
         address::{variable, warn_once},
+        link::Dialer,
         root_cause,
     },
 };
@@ -47,11 +48,24 @@ const HEAD_START: Duration = Duration::from_millis(750);
 ///
 /// # Errors
 /// The errors of [`TlsClient::config`].
-pub fn connector(mut tcp: HttpConnector, tls: Option<&TlsClient>) -> Result<Connector, StoreErrorKind> {
+pub fn connector(tcp: HttpConnector, tls: Option<&TlsClient>) -> Result<Connector, StoreErrorKind> {
+    connector_with(tcp, tls, Dialer::default())
+}
+
+/// Like [`connector`], for a driver that tells `dialer` when it doubts the connections.
+///
+/// # Errors
+/// The errors of [`TlsClient::config`].
+#[doc(hidden)]
+pub fn connector_with(
+    mut tcp: HttpConnector,
+    tls: Option<&TlsClient>,
+    dialer: Dialer,
+) -> Result<Connector, StoreErrorKind> {
     tcp.enforce_http(false);
     tcp.set_nodelay(true);
 
-    let proxied = Proxied { tcp: Direct(tcp), proxies: proxies_from_env().into() };
+    let proxied = Proxied { tcp: Direct { tcp, dialer }, proxies: proxies_from_env().into() };
 
     let tls = tls.cloned().unwrap_or_default();
     let config = tls.config()?;

@@ -46,7 +46,7 @@ use leasehold_core::{
     driver::{
         DriverError, ServerClock,
         address::Host,
-        link::{Batcher, either_ok, first_ok, is_renewal},
+        link::{Batcher, Dialer, either_ok, first_ok, is_renewal},
         or_doubt,
     },
     sync::lock,
@@ -603,7 +603,7 @@ impl Client {
         let response_timeout = self.config().limits.response();
         let connecting = self.primaries().await?.nodes.into_iter().map(async |node| {
             let result = match servers.client_for(&node) {
-                Ok(client) => servers.connect_to(&client, response_timeout).await,
+                Ok(client) => servers.connect_to(&client, response_timeout, &Dialer::default()).await,
                 Err(error) => Err(error),
             };
             (Some(node), result)

@@ -1,7 +1,7 @@
 //! Asks one server of the ensemble for its status, on a separate connection.
 
 use crate::tunnel;
-use leasehold_core::driver::address::Host;
+use leasehold_core::driver::{address::Host, link::Dialer};
 use leasehold_net::TlsClient;
 use std::{io, time::Duration};
 use tokio::{
@@ -18,12 +18,14 @@ pub(crate) async fn status(
     tls: Option<&TlsClient>,
     time_limit: Duration,
 ) -> io::Result<String> {
+    let dialer = Dialer::default();
     let request = async {
         match tls {
             Some(tls) => {
-                Box::pin(async { send_srvr(tunnel::connect(member, tls).await?, time_limit).await }).await
+                Box::pin(async { send_srvr(tunnel::connect(member, tls, &dialer).await?, time_limit).await })
+                    .await
             }
-            None => send_srvr(tunnel::dial(member).await?, time_limit).await,
+            None => send_srvr(tunnel::dial(member, &dialer).await?, time_limit).await,
         }
     };
     timeout(time_limit, request)

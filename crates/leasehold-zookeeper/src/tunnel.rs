@@ -7,7 +7,7 @@
 //! Other processes can reach that port too. So if a client certificate is configured, a tunnel forwards only
 //! the connections that this process has made.
 
-use leasehold_core::driver::{address::Host, link::lookup};
+use leasehold_core::driver::{address::Host, link::Dialer};
 use leasehold_net::TlsClient;
 use std::{
     fs, io,
@@ -71,10 +71,11 @@ impl Tunnels {
 
 /// Forwards each connection that `listener` accepts to `member`.
 async fn accept_loop(listener: TcpListener, member: Host, tls: Option<TlsClient>) {
+    let dialer = Dialer::default();
     loop {
         match listener.accept().await {
             Ok((client, _)) => {
-                tokio::spawn(forward(client, member.clone(), tls.clone()));
+                tokio::spawn(forward(client, member.clone(), tls.clone(), dialer.clone()));
             }
             Err(_) => sleep(ACCEPT_RETRY_PAUSE).await,
         }
@@ -82,18 +83,24 @@ async fn accept_loop(listener: TcpListener, member: Host, tls: Option<TlsClient>
 }
 
 /// Opens a TLS connection to a member. The configuration is built each time, to pick up rotated certificates.
-pub(crate) async fn connect(member: &Host, tls: &TlsClient) -> io::Result<TlsStream<TcpStream>> {
+pub(crate) async fn connect(
+    member: &Host,
+    tls: &TlsClient,
+    dialer: &Dialer,
+) -> io::Result<TlsStream<TcpStream>> {
     let name = match &tls.server_name {
         Some(name) => name.clone(),
         None => ServerName::try_from(member.name.clone()).map_err(io::Error::other)?,
     };
     let connector = TlsConnector::from(Arc::new(tls.config().map_err(io::Error::other)?));
-    connector.connect(name, dial(member).await?).await
+    connector.connect(name, dial(member, dialer).await?).await
 }
 
 /// Opens a plain TCP connection to a member.
-pub(crate) async fn dial(member: &Host) -> io::Result<TcpStream> {
-    let stream = TcpStream::connect(&*lookup(&member.name, member.port).await?).await?;
+pub(crate) async fn dial(member: &Host, dialer: &Dialer) -> io::Result<TcpStream> {
+    let stream = dialer
+        .connect(&member.name, member.port, |_| false, |address, _| TcpStream::connect(address))
+        .await?;
     stream.set_nodelay(true)?;
     Ok(stream)
 }
@@ -104,7 +111,7 @@ fn has_client_certificate(tls: Option<&TlsClient>) -> bool {
 
 /// Connects to `member`, and relays an accepted connection to it. If a client certificate is configured,
 /// connections from other processes are closed instead.
-async fn forward(client: TcpStream, member: Host, tls: Option<TlsClient>) -> io::Result<()> {
+async fn forward(client: TcpStream, member: Host, tls: Option<TlsClient>, dialer: Dialer) -> io::Result<()> {
     // The local and peer addresses as the connecting socket sees them, which is the reverse of our view.
     let ends = [client.peer_addr()?, client.local_addr()?];
     // Any process of this host can reach the port, and must not get to use our certificate.
@@ -113,9 +120,11 @@ async fn forward(client: TcpStream, member: Host, tls: Option<TlsClient>) -> io:
     }
 
     client.set_nodelay(true)?;
+    // A store has one session, so it connects again only if the previous connection has failed, or is silent.
+    dialer.doubt();
     match &tls {
-        Some(tls) => relay(client, timeout(HANDSHAKE_TIMEOUT, connect(&member, tls)).await??).await,
-        None => relay(client, timeout(HANDSHAKE_TIMEOUT, dial(&member)).await??).await,
+        Some(tls) => relay(client, timeout(HANDSHAKE_TIMEOUT, connect(&member, tls, &dialer)).await??).await,
+        None => relay(client, timeout(HANDSHAKE_TIMEOUT, dial(&member, &dialer)).await??).await,
     }
 }
 

@@ -59,7 +59,12 @@ impl Server {
         }
     }
 
-    pub(crate) fn addr(&self) -> SocketAddr {
+    /// Returns the address at which the server listens.
+    ///
+    /// # Panics
+    /// If the store has no server.
+    #[must_use]
+    pub fn addr(&self) -> SocketAddr {
         self.process().addr()
     }
 

@@ -2,6 +2,7 @@
 //! extended ones.
 
 mod chaos;
+mod names;
 mod postgres;
 mod redis;
 

@@ -6,6 +6,7 @@
 mod batch;
 mod credentials;
 mod dial;
+mod dialer;
 mod hedge;
 mod limits;
 mod pool;
@@ -16,6 +17,7 @@ mod tests;
 pub use super::lookup::{SlowLookup, lookup, slow_lookup};
 pub use batch::{Batch, Batcher, Caller};
 pub use credentials::{Credentials, LOGIN};
+pub use dialer::Dialer;
 pub use hedge::{either_ok, first_ok};
 pub use limits::Limits;
 pub use pool::{Pool, Reply, is_refusal};

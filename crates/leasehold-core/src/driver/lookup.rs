@@ -6,6 +6,8 @@
 //!
 //! The last good answer for each name is kept, and stands in while the resolver is slow or fails. A resolver
 //! that answers in time always decides, so a name that moves in a failover is followed at once.
+//!
+//! The addresses keep the resolver's order, except that those of doubted connections come last.
 
 use crate::{BootClock, Clock, Moment, sync::lock};
 use std::{
@@ -24,6 +26,8 @@ const SLOW_THRESHOLD: Duration = Duration::from_millis(500);
 /// The maximum number of concurrent lookups of one name. Several are allowed because a lookup may be stuck
 /// waiting for a lost packet.
 const MAX_THREADS_PER_NAME: usize = 4;
+/// How many doubted addresses of one name are remembered. A name may get new addresses without end.
+const MAX_DOUBTED: usize = 16;
 /// Parts of the errors by which glibc, macOS, musl and Windows report that a name has no address. The standard
 /// library does not pass on the resolver's code.
 const NO_SUCH_NAME: [&str; 4] =
@@ -39,9 +43,25 @@ type Answer = Result<Vec<SocketAddr>, Arc<io::Error>>;
 struct NameState {
     running: Option<RunningLookup>,
     last_good: Option<Vec<SocketAddr>>,
+    /// The addresses of doubted connections, with their ports. The latest is last.
+    doubted: Vec<SocketAddr>,
 }
 
 impl NameState {
+    fn record_doubt(&mut self, address: SocketAddr) {
+        self.doubted.retain(|doubted| *doubted != address);
+        if self.doubted.len() == MAX_DOUBTED {
+            self.doubted.remove(0);
+        }
+        self.doubted.push(address);
+    }
+
+    /// Moves the doubted addresses to the end, in the order of their doubts. So if all are doubted, they take turns.
+    fn move_doubted_last(&self, addresses: &mut [SocketAddr]) {
+        // The sort is stable, and `None` comes first.
+        addresses.sort_by_key(|address| self.doubted.iter().position(|doubted| doubted == address));
+    }
+
     /// Subscribes to the running lookup, or starts one. A slow lookup gets an additional thread.
     fn join_or_start_lookup(
         &mut self,
@@ -89,7 +109,8 @@ pub struct SlowLookup {
     waited: Duration,
 }
 
-/// Resolves a host name or an IP address to socket addresses.
+/// Resolves a host name or an IP address to socket addresses. Those that a
+/// [`Dialer`](super::link::Dialer) has doubted come last.
 ///
 /// If the resolver fails, or has had no answer for 500 ms, this returns the last good answer that the process
 /// got for the name. An answer that the name does not exist is no such failure.
@@ -105,7 +126,18 @@ pub async fn lookup(host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
     for address in &mut addresses {
         address.set_port(port);
     }
+    if let Some(state) = lock(&NAMES).get(host) {
+        state.move_doubted_last(&mut addresses);
+    }
     Ok(addresses)
+}
+
+/// Makes [`lookup`] return `address` after the other addresses of `host`.
+pub(super) fn try_last(host: &str, address: SocketAddr) {
+    // An IP address is not among the names.
+    if let Some(state) = lock(&NAMES).get_mut(host) {
+        state.record_doubt(address);
+    }
 }
 
 /// Returns a slow lookup that keeps a store from connecting to one of the hosts in its address.
@@ -219,6 +251,31 @@ mod tests {
         while lock(&NAMES).get(host).is_some_and(|name| name.running.is_some()) {
             sleep(Duration::from_millis(5)).await;
         }
+    }
+
+    #[test]
+    fn doubted_addresses_come_last_and_take_turns() {
+        let [a, b, c] = [1, 2, 3].map(|last| addresses(last)[0]);
+        let mut state = NameState::default();
+        let other_port = SocketAddr::new(a.ip(), 1);
+        for (doubted, expected) in [
+            (other_port, [a, b, c]),
+            (a, [b, c, a]),
+            (a, [b, c, a]),
+            (b, [c, a, b]),
+            (c, [a, b, c]),
+            (a, [b, c, a]),
+        ] {
+            state.record_doubt(doubted);
+            let mut answer = [a, b, c];
+            state.move_doubted_last(&mut answer);
+            assert_eq!(answer, expected);
+        }
+
+        for last in 0..u8::MAX {
+            state.record_doubt(addresses(last)[0]);
+        }
+        assert_eq!(state.doubted.len(), MAX_DOUBTED);
     }
 
     #[tokio::test]

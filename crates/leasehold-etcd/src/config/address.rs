@@ -63,6 +63,7 @@ fn parse_prefix(text: &str) -> Result<Arc<str>, StoreErrorKind> {
 mod tests {
     use super::*;
     use leasehold_core::driver::address::Secret;
+    use leasehold_core::driver::link::Dialer;
     use std::time::Duration;
 
     #[test]
@@ -76,7 +77,10 @@ mod tests {
             let config = parse(address).unwrap();
             assert_eq!(config.address(), shown);
             assert!(!format!("{config:?} {:?}", config.login).contains("canary"), "{address}");
-            assert!(config.members.iter().all(|member| config.route(member).is_ok()), "{address}");
+            assert!(
+                config.members.iter().all(|member| config.route(member, Dialer::default()).is_ok()),
+                "{address}"
+            );
         }
         let config = parse("etcd://u%40x:c%61nary@h?timeout=2s&response_timeout=50ms").unwrap();
         assert_eq!(config.login, Some(("u@x".into(), Secret::new("canary"))));

@@ -4,11 +4,11 @@
 //! pool. So this module opens the socket itself.
 
 use crate::config::Config;
-use leasehold_core::driver::link::{first_ok, lookup};
+use leasehold_core::driver::link::Dialer;
 use leasehold_net::{TlsClient, Verify, ensure_provider};
 use redis::{Client, ConnectionAddr, RedisError, aio::PubSub};
 use rustls::pki_types::ServerName;
-use std::{io, net::SocketAddr, sync::Arc, time::Duration};
+use std::{net::SocketAddr, sync::Arc};
 use tokio::net::TcpStream;
 use tokio_rustls::{TlsConnector, client::TlsStream};
 
@@ -21,13 +21,9 @@ pub(super) async fn open(client: &Client, config: &Config) -> Result<PubSub, Red
         return client.get_async_pubsub().await;
     };
 
-    let mut attempts = Vec::new();
-    for address in lookup(host, *port).await? {
-        attempts.push(open_at(client, config, host, address));
-    }
-    // All addresses are tried at once.
-    let result = first_ok(Duration::ZERO, attempts, |error| !error.is_io_error()).await;
-    result.unwrap_or_else(|| Err(io::Error::from(io::ErrorKind::AddrNotAvailable).into()))
+    // This follows the shared connection, whose doubts decide the order of the addresses.
+    let open = |address, _| open_at(client, config, host, address);
+    Dialer::default().connect(host, *port, |error: &RedisError| !error.is_io_error(), open).await
 }
 
 async fn open_at(

@@ -6,7 +6,11 @@
 
 use super::{Client, Connection, RetryHistory};
 use crate::{config::Wait, error::is_connection_lost, script::Request};
-use leasehold_core::{StoreErrorKind, driver::DriverError, sync::lock};
+use leasehold_core::{
+    StoreErrorKind,
+    driver::{DriverError, link::Dialer},
+    sync::lock,
+};
 use redis::{RedisError, Value};
 use std::sync::Mutex;
 use tokio::sync::{self, Semaphore, oneshot, watch};
@@ -141,7 +145,7 @@ impl Client {
         if self.has_sentinels() {
             return self.connect_via_sentinels(response_timeout).await;
         }
-        self.verify_connection(self.inner.servers.connect(response_timeout).await?).await
+        self.verify_connection(self.inner.servers.connect(response_timeout, &Dialer::default()).await?).await
     }
 
     /// Takes an idle connection from the pool, or opens a new one. If that fails, waits for an open one.

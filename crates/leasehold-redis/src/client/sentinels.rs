@@ -29,7 +29,7 @@ use leasehold_core::{
     driver::{
         DriverError,
         address::Host,
-        link::{either_ok, first_ok},
+        link::{Dialer, either_ok, first_ok},
         or_doubt,
     },
     sync::lock,
@@ -83,6 +83,7 @@ struct Sentinel {
     /// How long the latest answer took.
     answer_time: Duration,
     connection: Option<Connection>,
+    dialer: Dialer,
     /// The task that is querying this sentinel.
     task: Option<AbortHandle>,
 }
@@ -152,6 +153,7 @@ impl Sentinels {
             is_late: false,
             answer_time: Duration::ZERO,
             connection: None,
+            dialer: Dialer::default(),
             task: None,
         };
         let members = hosts.into_iter().map(new_sentinel).collect();
@@ -478,8 +480,9 @@ impl Client {
         let config = self.config();
         let fetch_afresh = async {
             let servers = &self.inner.servers;
+            let dialer = self.inner.sentinels.borrow().members[index].dialer.clone();
             let mut connection =
-                servers.connect_to(&servers.sentinel(index)?, config.limits.response()).await?;
+                servers.connect_to(&servers.sentinel(index)?, config.limits.response(), &dialer).await?;
             let view = View::fetch(&mut connection, name).await;
             Ok((view.map_err(|error| setup_error(&error))?, connection))
         };

@@ -8,17 +8,21 @@ use crate::{
 use futures_util::future::join_all;
 use leasehold_core::{
     StoreErrorKind,
-    driver::{DriverError, address::Host, link::lookup},
+    driver::{
+        DriverError,
+        address::Host,
+        link::{Dialer, lookup},
+    },
     sync::lock,
 };
 use redis::{
     AsyncConnectionConfig, Client, ClientTlsConfig, ConnectionAddr, ConnectionInfo, FromRedisValue,
     IntoConnectionInfo, RedisConnectionInfo, RedisError, RedisFuture, TlsCertificates, TlsMode, Value,
-    aio::PubSub,
+    aio::{MultiplexedConnection, PubSub},
     cluster::{ClusterClient, ClusterConfig},
     io::{AsyncDNSResolver, tcp::TcpSettings},
 };
-use std::{io, net::SocketAddr, sync::Arc, time::Duration};
+use std::{io, iter, net::SocketAddr, sync::Arc, time::Duration};
 use tokio::{net::TcpStream, time::timeout};
 
 /// The number of slots of a Cluster.
@@ -34,6 +38,8 @@ const SEED_TIMEOUT: Duration = Duration::from_millis(500);
 pub(super) struct Servers {
     pub(super) config: Config,
     cached: std::sync::Mutex<CachedDiscovery>,
+    /// Opens the connection that ordinary requests share.
+    shared_dialer: Dialer,
 }
 
 /// A [`Discovery`], and the secrets it was built from. It is rebuilt when a secret is rotated.
@@ -64,7 +70,11 @@ impl Servers {
         if config.tls.is_some() {
             leasehold_net::ensure_provider();
         }
-        Ok(Self { config: config.clone(), cached: CachedDiscovery::new(config)?.into() })
+        Ok(Self {
+            config: config.clone(),
+            cached: CachedDiscovery::new(config)?.into(),
+            shared_dialer: Dialer::default(),
+        })
     }
 
     /// Returns the cached [`Discovery`], after rebuilding it if a secret has been rotated.
@@ -95,14 +105,19 @@ impl Servers {
                 return Ok(Connection::Cluster(Cluster { connection, limit: limits.request() }));
             }
         }
-        self.connect(limits.response()).await
+        self.connect(limits.response(), &self.shared_dialer).await
     }
 
-    /// Connects to the one server or the Cluster, for requests that take at most `response_timeout`.
-    pub(super) async fn connect(&self, response_timeout: Duration) -> Result<Connection, DriverError> {
+    /// Connects to the one server or the Cluster, for requests that take at most `response_timeout`. A Cluster
+    /// does not use `dialer`, because the `redis` crate connects to its nodes.
+    pub(super) async fn connect(
+        &self,
+        response_timeout: Duration,
+        dialer: &Dialer,
+    ) -> Result<Connection, DriverError> {
         let discovery = self.discovery()?;
         let Discovery::Cluster(client) = &*discovery else {
-            return self.connect_to(&self.single_client()?, response_timeout).await;
+            return self.connect_to(&self.single_client()?, response_timeout, dialer).await;
         };
 
         // A configured connect timeout applies to each node as it is, whatever the number of round trips.
@@ -144,14 +159,17 @@ impl Servers {
         build_cluster_client(&reachable, &self.config).ok()
     }
 
-    /// Connects to one server, with further attempts while it is silent.
+    /// Connects to one server, with further attempts while it is silent. The new connection replaces the last
+    /// one of `dialer`.
     pub(super) async fn connect_to(
         &self,
         server: &Client,
         response_timeout: Duration,
+        dialer: &Dialer,
     ) -> Result<Connection, DriverError> {
-        self.with_connect_timeout(self.handshake_round_trips(), || self.handshake(server, response_timeout))
-            .await
+        dialer.doubt();
+        let attempt = || self.handshake(server, response_timeout, dialer);
+        self.with_connect_timeout(self.handshake_round_trips(), attempt).await
     }
 
     /// Makes one attempt to connect to a server, for a caller that makes the further ones.
@@ -160,17 +178,40 @@ impl Servers {
         server: &Client,
         response_timeout: Duration,
     ) -> Result<Connection, DriverError> {
-        self.attempt_once(self.handshake(server, response_timeout)).await
+        self.attempt_once(self.handshake(server, response_timeout, &Dialer::default())).await
     }
 
     /// Opens a connection. The caller must limit the time, because the timeout of the `redis` crate does not
     /// cover a TLS handshake in which the server stays silent.
-    async fn handshake(&self, server: &Client, response_timeout: Duration) -> Result<Connection, RedisError> {
+    async fn handshake(
+        &self,
+        server: &Client,
+        response_timeout: Duration,
+        dialer: &Dialer,
+    ) -> Result<Connection, RedisError> {
         let options = AsyncConnectionConfig::new()
-            .set_dns_resolver(Resolver)
             .set_connection_timeout(self.config.limits.connect_timeout)
             .set_response_timeout(Some(response_timeout));
-        Ok(Connection::Server(server.get_multiplexed_async_connection_with_config(&options).await?, None))
+        let open =
+            |options| async move { server.get_multiplexed_async_connection_with_config(&options).await };
+        let connection = match server.get_connection_info().addr() {
+            ConnectionAddr::Tcp(host, port) | ConnectionAddr::TcpTls { host, port, .. } => {
+                let open_at = |address, has_others| {
+                    let opening = open(options.clone().set_dns_resolver(OneAddress(address)));
+                    async move {
+                        let mut connection = opening.await?;
+                        if has_others {
+                            await_any_answer(&mut connection).await?;
+                        }
+                        Ok(connection)
+                    }
+                };
+                dialer.connect(host, *port, |error: &RedisError| !error.is_io_error(), open_at).await?
+            }
+            // A Unix socket needs no name resolution.
+            _ => open(options).await?,
+        };
+        Ok(Connection::Server(connection, None))
     }
 
     /// Opens a pub/sub connection to `server`, with further attempts while it is silent.
@@ -308,6 +349,21 @@ impl Discovery {
     }
 }
 
+/// Waits until the server answers, even with a refusal. Without a login, a frozen server would win against the other
+/// addresses of its name, because its kernel accepts the connection.
+async fn await_any_answer(connection: &mut MultiplexedConnection) -> Result<(), RedisError> {
+    let ping = redis::cmd("PING");
+    let Err(error) = ping.exec_async(connection).await else { return Ok(()) };
+    if error.code().is_none() {
+        return Err(error);
+    }
+    // A full server says so only once, and hangs up. Any other refusal leaves the connection usable.
+    match ping.exec_async(connection).await {
+        Err(next_error) if next_error.code().is_none() => Err(error),
+        _ => Ok(()),
+    }
+}
+
 /// Makes the `redis` crate resolve host names with [`lookup`].
 struct Resolver;
 
@@ -318,6 +374,19 @@ impl AsyncDNSResolver for Resolver {
         port: u16,
     ) -> RedisFuture<'a, Box<dyn Iterator<Item = SocketAddr> + Send + 'a>> {
         Box::pin(async move { Ok(Box::new(lookup(host, port).await?.into_iter()) as _) })
+    }
+}
+
+/// Makes the `redis` crate connect to this address. It would otherwise take whichever accepts first.
+struct OneAddress(SocketAddr);
+
+impl AsyncDNSResolver for OneAddress {
+    fn resolve<'a, 'b: 'a>(
+        &'a self,
+        _: &'b str,
+        _: u16,
+    ) -> RedisFuture<'a, Box<dyn Iterator<Item = SocketAddr> + Send + 'a>> {
+        Box::pin(async { Ok(Box::new(iter::once(self.0)) as _) })
     }
 }
 

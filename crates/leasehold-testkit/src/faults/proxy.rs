@@ -86,7 +86,19 @@ impl Proxy {
     /// # Errors
     /// If no port can be bound.
     pub async fn framed(upstream: SocketAddr, framing: Framing) -> io::Result<Self> {
-        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await?;
+        Self::listen((Ipv4Addr::LOCALHOST, 0).into(), upstream, framing).await
+    }
+
+    /// Like [`Proxy::start`], but listens at `addr`.
+    ///
+    /// # Errors
+    /// If that address cannot be bound.
+    pub async fn start_at(addr: SocketAddr, upstream: SocketAddr) -> io::Result<Self> {
+        Self::listen(addr, upstream, Framing::Chunks).await
+    }
+
+    async fn listen(addr: SocketAddr, upstream: SocketAddr, framing: Framing) -> io::Result<Self> {
+        let listener = TcpListener::bind(addr).await?;
         let addr = listener.local_addr()?;
         let shared = Arc::new(Shared {
             upstream,

@@ -34,7 +34,7 @@ const REPORTED_LINES: usize = 25;
 pub struct Lab {
     hosts: Mutex<BTreeMap<String, Host>>,
     /// What each name resolves to.
-    names: Mutex<BTreeMap<String, Ipv4Addr>>,
+    names: Mutex<BTreeMap<String, Vec<Ipv4Addr>>>,
     /// The mark of the connections that the latest [`Self::forget`] lets pass.
     last_mark: AtomicU32,
     ip_program: PathBuf,
@@ -61,7 +61,7 @@ impl Lab {
     pub(super) fn new() -> Self {
         let lab = Self {
             hosts: Mutex::default(),
-            names: Mutex::new([("localhost".to_owned(), Ipv4Addr::LOCALHOST)].into()),
+            names: Mutex::new([("localhost".to_owned(), vec![Ipv4Addr::LOCALHOST])].into()),
             last_mark: AtomicU32::new(0),
             ip_program: needs::system_program("iproute2", "ip"),
             nft_program: needs::system_program("nftables", "nft"),
@@ -96,14 +96,21 @@ impl Lab {
 
     /// Makes `name` resolve to a host, everywhere in the lab and at once.
     pub fn set_name(&self, name: &str, host: &str) {
-        let ip = self.ip(host);
+        self.set_addresses(name, &[self.ip(host)]);
+    }
+
+    /// Makes `name` resolve to several addresses. The resolver may change their order.
+    pub fn set_addresses(&self, name: &str, addresses: &[Ipv4Addr]) {
         let mut names = lock(&self.names);
-        names.insert(name.to_owned(), ip);
+        names.insert(name.to_owned(), addresses.to_vec());
         // The file is mounted, so it cannot be replaced. Lines of one length let it be overwritten without
         // truncation, in which a lookup would find nothing.
-        let text: String = names.iter().map(|(name, ip)| format!("{ip:<15} {name}\n")).collect();
+        let lines =
+            names.iter().flat_map(|(name, ips)| ips.iter().map(move |ip| format!("{ip:<15} {name}\n")));
+        let text: String = lines.collect();
         let mut file = fs::File::options().write(true).open(HOSTS_FILE).expect("the lab's names");
         file.write_all(text.as_bytes()).expect("room for the lab's names");
+        file.set_len(text.len() as u64).expect("the lab's names");
     }
 
     /// Makes the lookup of any name that the lab does not know hang for 30 s, while the result is kept.
@@ -157,13 +164,21 @@ impl Lab {
     /// Kills all processes of a host. Its kernel lives, and closes their connections.
     pub fn crash(&self, host: &str) {
         // A process may fork before it is killed, so this repeats until none is left.
-        blocking_eventually("the host's processes end", || {
-            let listed = self.run_ip(&format!("netns pids {host}"));
-            for pid in listed.lines().filter_map(|line| Pid::from_raw(line.parse().ok()?)) {
-                let _ = kill_process(pid, Signal::KILL);
-            }
-            listed.is_empty()
-        });
+        blocking_eventually("the host's processes end", || self.signal_all(host, Signal::KILL) == 0);
+    }
+
+    /// Stops all processes of a host for good. Its kernel lives, and still accepts connections.
+    pub fn freeze(&self, host: &str) {
+        self.signal_all(host, Signal::STOP);
+    }
+
+    /// Sends a signal to all processes of a host, and returns their number.
+    fn signal_all(&self, host: &str, signal: Signal) -> usize {
+        let listed = self.run_ip(&format!("netns pids {host}"));
+        for pid in listed.lines().filter_map(|line| Pid::from_raw(line.parse().ok()?)) {
+            let _ = kill_process(pid, signal);
+        }
+        listed.lines().count()
     }
 
     /// Makes a host vanish without a further packet. Its files keep all that was written.

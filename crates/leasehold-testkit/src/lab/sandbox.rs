@@ -45,6 +45,9 @@ pub(super) fn run_inside(test: &str) {
         unshare.env_remove(variable);
     }
 
+    // Without this, glibc may return only the first address of a name in the lab's file.
+    unshare.env("RESOLV_MULTI", "on");
+
     // Standard error is inherited, so that an unmet need reaches the runner of the tests.
     unshare.process_group(0).stdin(Stdio::null()).stdout(Stdio::piped());
     let mut process = Process::spawn_as_given(&mut unshare).expect("a process for the lab");
