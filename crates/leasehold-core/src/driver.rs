@@ -62,6 +62,7 @@ pub use certificate::untrusted;
 pub use connecting::unreachable;
 pub use documents::{Change, Changes, Content, Document, Documents, ListedDocuments, Revision};
 pub use doubt::{or_doubt, renewal_patience};
+pub(crate) use entry::OWN_GROUP;
 pub use entry::{Collection, Entry, Key, Liveness, Selection, SessionId, Version};
 pub use error::{DriverError, root_cause};
 #[doc(hidden)]

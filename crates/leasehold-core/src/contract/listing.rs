@@ -39,7 +39,8 @@ pub struct PruneOptions {
     /// Removes only names that begin with this prefix. The caller promises that the removed names are
     /// **never used again**, so their notes and fence marks go too, on every store. Their tokens are then
     /// refused as never issued. If such a name is used again, its tokens may repeat, and old ones may be
-    /// accepted. Names with candidates, a schedule or a running group are kept.
+    /// accepted. Names with candidates, a schedule or a running group are kept. So are the marks of the
+    /// name `leasehold`, among which the store has its own entries.
     pub retired: Option<LeaseName>,
     /// Removes nothing, and reports what would be removed now.
     pub dry_run: bool,

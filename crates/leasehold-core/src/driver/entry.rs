@@ -12,6 +12,9 @@ pub type Version = Arc<str>;
 /// The session that shows the store whether a process is alive. Only the driver interprets it.
 pub type SessionId = Arc<str>;
 
+/// The group of [`Collection::FenceMark`] in which the store has entries of its own.
+pub(crate) const OWN_GROUP: &str = "leasehold";
+
 /// The kind of an entry. Drivers map it to a table, a bucket or a part of the key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Collection {

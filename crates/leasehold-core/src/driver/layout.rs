@@ -1,6 +1,6 @@
 //! Checks the layout version of a store that has no schema, and so keeps the version in an ordinary entry.
 
-use super::{Collection, Driver, DriverError, Key};
+use super::{Collection, Driver, DriverError, Key, OWN_GROUP};
 use crate::StoreErrorKind;
 use serde::Deserialize;
 
@@ -22,7 +22,7 @@ struct LayoutMarker {
 /// # Errors
 /// [`StoreErrorKind::NewerSchema`], or the failure of the read.
 pub async fn check_layout<D: Driver>(driver: D) -> Result<D, DriverError> {
-    let marker_key = Key::new(Collection::FenceMark, "leasehold", "layout");
+    let marker_key = Key::new(Collection::FenceMark, OWN_GROUP, "layout");
     let result = driver.get(&[marker_key]).await.pop();
     let entry = match result.transpose() {
         // Credentials that are limited to single leases cannot read the marker, and must keep working.

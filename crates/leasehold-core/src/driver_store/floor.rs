@@ -12,7 +12,7 @@
 use super::{Shared, cache::Snapshot};
 use crate::{
     BootClock, Clock, Fence, LeaseName, Moment, StoreErrorKind, Verb,
-    driver::{Collection, DriverError, Entry, Found, Key, Listed, Selection},
+    driver::{Collection, DriverError, Entry, Found, Key, Listed, OWN_GROUP, Selection},
     forget,
     format::Format,
     lease::Next,
@@ -52,7 +52,7 @@ pub(super) struct Floor {
 impl Floor {
     /// Returns the key of the entry. It is among the marks, which every driver keeps for ever.
     pub(super) fn key() -> Key {
-        Key::new(Collection::FenceMark, "leasehold", "forgotten-names")
+        Key::new(Collection::FenceMark, OWN_GROUP, "forgotten-names")
     }
 
     pub(super) const fn pause(&self) -> Duration {

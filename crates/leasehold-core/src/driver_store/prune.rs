@@ -5,7 +5,8 @@
 //!
 //! - It goes through the leases, page by page.
 //! - For retired names, it goes through the *marks*, the highest fencing tokens that resources have accepted.
-//!   A mark whose lease is gone is removed with its *gate*, the resource's write lock.
+//!   A mark whose lease is gone is removed with its *gate*, the resource's write lock. The store's own entries
+//!   are among the marks, and stay.
 //! - Unless it is a dry run, it sweeps away expired candidates, messages and gates.
 //!
 //! Where pruning by age is possible, tokens follow the store's clock, and so can be compared with a time. In
@@ -14,7 +15,7 @@
 use super::Shared;
 use crate::{
     LeaseName, StoreErrorKind, Verb,
-    driver::{Collection, Condition, DriverError, Key, Listed, Pages, Swap, Swapped},
+    driver::{Collection, Condition, DriverError, Key, Listed, OWN_GROUP, Pages, Swap, Swapped},
     lease::Owner,
     listing::{PruneOptions, Pruned},
 };
@@ -105,7 +106,9 @@ impl Pruning<'_> {
         if let Some(page) = self.leases.try_next().await? {
             report.examined = page.len();
             self.failure = Box::pin(self.remove_leases(page, &mut report)).await.err();
-        } else if let Some(page) = self.marks.try_next().await? {
+        } else if let Some(mut page) = self.marks.try_next().await? {
+            // These are no numbers, so they would be reported as damaged. Without the floor, tokens go back.
+            page.retain(|(key, _)| &*key.group != OWN_GROUP);
             report.examined = page.len();
             self.failure = Box::pin(self.remove_marks(page, &mut report)).await.err();
         } else if self.is_dry_run {

@@ -11,7 +11,8 @@ use super::{
 use crate::{
     BoxFuture, Fence, StoreErrorKind, Verb,
     driver::{
-        Attachment, Collection, Condition, DriverError, Entry, Key, Listed, Swap, Swapped, Write, paced,
+        Attachment, Collection, Condition, DriverError, Entry, Key, Listed, OWN_GROUP, Swap, Swapped, Write,
+        paced,
     },
     fenced::MAX_JUMP,
     forget,
@@ -391,7 +392,7 @@ impl Shared {
 
 /// Returns the key of the entry that [`Shared::announce_marks`] writes.
 fn has_marks_key() -> Key {
-    Key::new(Collection::FenceMark, "leasehold", "forgotten-marks")
+    Key::new(Collection::FenceMark, OWN_GROUP, "forgotten-marks")
 }
 
 /// Returns the swap that records the present time as the end of a lease's use.

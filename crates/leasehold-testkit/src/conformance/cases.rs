@@ -76,6 +76,7 @@ macro_rules! __leasehold_cases {
             listing::a_list_is_ordered_and_complete
             listing::rule_02_leases_that_nobody_uses_go_and_no_fence_comes_again
             forgetting::rule_02_forgotten_names_go_and_return_with_higher_fences
+            forgetting::rule_02_pruning_leaves_the_stores_own_entries_alone
             dropped::a_dropped_acquire_was_sent_or_never_asked
             dropped::a_dropped_renewal_leaves_the_claim_alive
             dropped::a_dropped_release_was_sent_or_never_asked

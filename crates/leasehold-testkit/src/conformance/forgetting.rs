@@ -1,11 +1,13 @@
-//! The conformance case for names that the store is asked to forget.
+//! The conformance cases for names that the store is asked to forget.
 //!
 //! The rules are listed in [`leasehold_core::store`].
 
 use super::subject::{Subject, resource};
-use crate::fixtures::won;
+use crate::fixtures::{lease, won};
+use futures_util::TryStreamExt;
 use leasehold_core::{
-    AcquireRequest, Admit, Claim, Note, Predecessor, ReleaseOptions, StoreErrorKind, forget, store::ShareMode,
+    AcquireRequest, Admit, Claim, Note, Predecessor, ReleaseOptions, StoreErrorKind, forget,
+    listing::PruneOptions, store::ShareMode,
 };
 use std::time::Duration;
 
@@ -72,5 +74,30 @@ pub(super) async fn rule_02_forgotten_names_go_and_return_with_higher_fences(s: 
     for old in &marked {
         let answer = s.other.admit(&resource("disk"), &old.name, old.fence).await;
         assert!(matches!(answer, Admit::Stale(_)), "{old}: {answer:?}");
+    }
+}
+
+/// A store keeps what it knows of forgotten names among the marks of the lease `leasehold`. An operator who is
+/// told that these are damaged would remove them, and tokens would go back.
+pub(super) async fn rule_02_pruning_leaves_the_stores_own_entries_alone(s: Subject) {
+    if s.other.sweep_early().await.is_err_and(|error| matches!(error.kind(), StoreErrorKind::Config(_))) {
+        return super::report_not_run("rule_02_pruning_leaves", "the store does not forget names");
+    }
+    let held = won(forget::after(Some(SOON), s.store.acquire(&s.request("held", "a"))).await).claim;
+    let retired = s.win("leasehold orders/1", "a").await.claim;
+    for claim in [&held, &retired] {
+        assert_eq!(s.store.admit(&resource("disk"), &claim.name, claim.fence).await, Admit::Accepted);
+    }
+    s.release(&retired).await;
+    s.other.sweep_early().await.expect("a sweep");
+
+    for (prefix, dry_run, marks) in [("l", true, 1), ("lease", false, 1), ("leasehold", false, 0)] {
+        let mut options = PruneOptions::default();
+        options.retired = Some(lease(prefix));
+        options.dry_run = dry_run;
+        let pages: Vec<_> = s.other.prune_pages(&options).try_collect().await.expect("prune");
+        let unreadable: Vec<_> = pages.iter().flat_map(|page| &page.unreadable).collect();
+        assert!(unreadable.is_empty(), "{prefix}: {unreadable:?}");
+        assert_eq!(pages.iter().map(|page| page.marks).sum::<usize>(), marks, "{prefix}");
     }
 }
