@@ -2,8 +2,8 @@
 //! happens in between.
 //!
 //! 1. The transaction begins as `READ COMMITTED`.
-//! 2. One round trip sets a savepoint and calls `pg_try_advisory_xact_lock`. If the lock is held, a second
-//!    one waits in `pg_advisory_xact_lock`, under a temporary `lock_timeout`.
+//! 2. One round trip sets a savepoint and calls `pg_try_advisory_xact_lock`, unless the server is a standby.
+//!    If the lock is held, a second one waits in `pg_advisory_xact_lock`, under a temporary `lock_timeout`.
 //! 3. The user's statements run, each with a snapshot that is taken after the lock was granted.
 //! 4. One round trip releases the savepoint and commits. The release fails if one of the user's statements
 //!    has failed, or has ended the transaction.
@@ -134,7 +134,8 @@ impl TransactionLock {
     ///
     /// # Requirements
     /// The client must not be in a transaction. This works behind poolers in session mode and in transaction
-    /// mode.
+    /// mode. The server must be the primary: a standby has locks of its own, and is refused with
+    /// [`LockError::Standby`], also for a shared lock.
     ///
     /// # Errors
     /// Returns a [`LockError`] if the lock cannot be acquired, or if `work` or the commit fails. Each variant
@@ -174,6 +175,7 @@ impl TransactionLock {
     /// * [`LockError::Busy`] if the lock did not become free in time.
     /// * [`LockError::Snapshot`] if the transaction is not `READ COMMITTED`. It would then read a snapshot
     ///   from before the lock was granted.
+    /// * [`LockError::Standby`] if the server is a standby.
     /// * [`LockError::Postgres`] if a statement fails.
     ///
     /// After `Busy` or a failed statement, the transaction can only be rolled back. The exception is `Busy`

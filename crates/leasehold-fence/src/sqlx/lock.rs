@@ -5,7 +5,7 @@ use super::{
     error::{TransactionError, code},
     transaction::{ConnectionGuard, READ_COMMITTED, finish},
 };
-use leasehold_postgres_locks::{Key, TransactionLock};
+use leasehold_postgres_locks::{Key, NotLocked, TransactionLock};
 use sqlx::{AssertSqlSafe, ConnectOptions, Connection, Executor, PgConnection, PgPool, Row};
 use std::time::Duration;
 use tokio::{runtime::Handle, time::timeout};
@@ -33,6 +33,9 @@ impl Database {
     ///
     /// # Errors
     /// [`TransactionError`]. After `Unknown`, check whether the transaction committed before you retry.
+    ///
+    /// A standby has locks of its own, so it is refused with [`TransactionError::Postgres`]. That connection
+    /// leaves the pool, because a new one may reach the primary.
     pub async fn locked<T, E, F>(&self, lock: &TransactionLock, work: F) -> Result<T, TransactionError<E>>
     where
         F: AsyncFnOnce(&mut PgConnection) -> Result<T, E>,
@@ -43,8 +46,14 @@ impl Database {
             Ok(()) => work(&mut tx).await.map_err(TransactionError::Work),
             Err(error) => Err(error),
         };
+        let is_standby =
+            matches!(&work_result, Err(TransactionError::Postgres(error)) if is_standby_error(error));
         let result = finish(tx, work_result).await;
-        guard.return_to_pool();
+        if is_standby {
+            guard.close();
+        } else {
+            guard.return_to_pool();
+        }
         result
     }
 }
@@ -56,9 +65,12 @@ async fn acquire_lock<E>(
     lock: &TransactionLock,
 ) -> Result<(), TransactionError<E>> {
     let try_result = tx.fetch_one(AssertSqlSafe(lock.try_sql())).await;
-    let is_acquired: bool = try_result.and_then(|row| row.try_get(0)).map_err(TransactionError::Postgres)?;
-    if is_acquired {
-        return Ok(());
+    let is_acquired: Option<bool> =
+        try_result.and_then(|row| row.try_get(0)).map_err(TransactionError::Postgres)?;
+    match is_acquired {
+        Some(true) => return Ok(()),
+        Some(false) => {}
+        None => return Err(TransactionError::Postgres(standby_error(lock.key()))),
     }
 
     let busy = |waited| TransactionError::Busy { key: lock.key().clone(), waited };
@@ -75,6 +87,14 @@ async fn acquire_lock<E>(
         Some(SqlState::LOCK_NOT_AVAILABLE) => busy(max_wait),
         _ => TransactionError::Postgres(error),
     })
+}
+
+fn standby_error(key: &Key) -> sqlx::Error {
+    sqlx::Error::Configuration(Box::new(NotLocked::Standby { key: key.clone() }))
+}
+
+fn is_standby_error(error: &sqlx::Error) -> bool {
+    matches!(error, sqlx::Error::Configuration(cause) if cause.is::<NotLocked>())
 }
 
 /// A query that builds the statement which cancels this transaction's running statement. It matches the
@@ -109,5 +129,29 @@ impl Drop for CancelOnDrop<'_> {
             connection.execute(AssertSqlSafe(cancel_sql)).await?;
             connection.close().await
         }));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use leasehold_testkit::postgres::Postgres;
+    use sqlx::postgres::PgPoolOptions;
+
+    #[tokio::test]
+    #[ignore = "needs PostgreSQL"]
+    async fn a_standby_is_refused_and_its_connection_leaves_the_pool() {
+        let primary = Postgres::new().start().await.unwrap();
+        let standby = Postgres::new().standby_of(&primary).start().await.unwrap();
+        let pool = PgPoolOptions::new().max_connections(1).connect(&standby.url()).await.unwrap();
+        let db = Database::new(pool.clone());
+        let work = async |tx: &mut PgConnection| tx.execute("SELECT 1").await;
+
+        let refused = db.exclusive("run", work).await.unwrap_err();
+        assert!(refused.to_string().contains("read-only standby") && !refused.is_unknown(), "{refused}");
+
+        // The address now leads to the primary, as after a failover.
+        pool.set_connect_options(primary.url().parse().unwrap());
+        db.exclusive("run", work).await.unwrap();
     }
 }

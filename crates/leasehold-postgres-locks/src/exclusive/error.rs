@@ -61,6 +61,15 @@ pub enum LockError<E> {
     /// The work itself sent `COMMIT` or `ROLLBACK`. Its later statements ran outside of the transaction.
     #[error("{}", CommitError::Ended)]
     Ended,
+    /// The server is a standby, whose locks have no effect on the primary. Nothing was locked.
+    #[error(
+        "{key} was not locked: the server is a read-only standby, and the primary does not see its locks; \
+         the work was not started: use the address of the primary"
+    )]
+    Standby {
+        /// The lock.
+        key: Key,
+    },
 }
 
 impl<E> LockError<E> {
@@ -91,6 +100,7 @@ impl LockError<Infallible> {
             Self::Unknown(error) => LockError::Unknown(error),
             Self::Snapshot { key, level } => LockError::Snapshot { key, level },
             Self::Postgres(error) => LockError::Postgres(error),
+            Self::Standby { key } => LockError::Standby { key },
         }
     }
 }

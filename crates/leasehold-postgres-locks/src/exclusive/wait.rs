@@ -14,11 +14,13 @@ impl TransactionLock {
     }
 
     /// Returns the statement that tries the lock once. It does not overtake waiting sessions. Its first column
-    /// says whether the lock was granted. It also limits how long a vanished host keeps the transaction.
+    /// says whether the lock was granted, and is null on a standby, where nothing is locked. It also limits how long
+    /// a vanished host keeps the transaction.
     #[doc(hidden)]
     #[must_use]
     pub fn try_sql(&self) -> String {
-        format!("SELECT pg_try_{}, {LIMIT_SILENCE}", self.lock_call())
+        let call = self.lock_call();
+        format!("SELECT CASE WHEN NOT pg_catalog.pg_is_in_recovery() THEN pg_try_{call} END, {LIMIT_SILENCE}")
     }
 
     /// Returns the statements that wait for the lock, and their timeout, or `None` if the lock is only tried.
@@ -51,6 +53,9 @@ impl TransactionLock {
         if messages.iter().any(is_granted) {
             return Ok(());
         }
+        if messages.iter().any(is_from_standby) {
+            return Err(LockError::Standby { key: self.key.clone() });
+        }
 
         let Some((wait_sql, wait)) = self.wait_sql() else {
             return Err(LockError::Busy { key: self.key.clone(), waited: Duration::ZERO });
@@ -67,6 +72,11 @@ impl TransactionLock {
 /// Returns whether `message` is a row with the value `true`, which a simple query returns as the text `t`.
 fn is_granted(message: &SimpleQueryMessage) -> bool {
     matches!(message, SimpleQueryMessage::Row(row) if row.get(0) == Some("t"))
+}
+
+/// Returns whether `message` is a row with the value null.
+fn is_from_standby(message: &SimpleQueryMessage) -> bool {
+    matches!(message, SimpleQueryMessage::Row(row) if row.get(0).is_none())
 }
 
 /// Returns the first column of the first row, or `None` if there are no rows.

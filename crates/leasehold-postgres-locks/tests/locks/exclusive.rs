@@ -2,7 +2,7 @@
 
 use crate::support::{LOCKS, WAITING, client, server, within};
 use leasehold_postgres_locks::{Key, LockError, TransactionLock, exclusive, shared};
-use leasehold_testkit::postgres::PostgresServer;
+use leasehold_testkit::postgres::{Postgres, PostgresServer};
 use std::{convert::Infallible, time::Duration};
 use tokio::sync::oneshot;
 use tokio_postgres::Transaction;
@@ -22,6 +22,32 @@ async fn every_case_holds() {
         a_session_that_ends_during_the_work_leaves_no_lock_and_no_write(server.reset()),
         the_limit_for_a_vanished_host_lasts_for_the_transaction_and_yields_to_the_sessions(server.reset()),
     );
+}
+
+/// A standby has locks of its own, so a holder there would work beside one on the primary.
+#[tokio::test]
+async fn a_standby_is_refused_until_it_is_promoted() {
+    let primary = server().await;
+    let standby = Postgres::new().standby_of(&primary).start().await.unwrap();
+    let mut client = client(&standby.url()).await;
+    let work = async |tx: &Transaction<'_>| tx.batch_execute("SELECT 1").await;
+    let exclusive_lock = TransactionLock::exclusive("run");
+    for lock in [exclusive_lock.clone(), exclusive_lock.try_once(), TransactionLock::shared("run")] {
+        let refused = lock.run(&mut client, work).await.unwrap_err();
+        assert!(refused.to_string().contains("read-only standby") && !refused.is_unknown(), "{refused}");
+
+        let tx = client.transaction().await.unwrap();
+        let refused = lock.lock(&tx).await.unwrap_err();
+        assert!(refused.to_string().contains("read-only standby"), "{refused}");
+        assert_eq!(standby.sql(LOCKS), "0");
+        tx.rollback().await.unwrap();
+    }
+
+    standby.promote();
+    exclusive(&mut client, "run", work).await.unwrap();
+    // The locks of a primary count, even in a session that may not write.
+    client.batch_execute("SET default_transaction_read_only = on").await.unwrap();
+    exclusive(&mut client, "run", work).await.unwrap();
 }
 
 async fn what_is_read_and_written_under_the_lock_is_never_lost(server: &PostgresServer) {
