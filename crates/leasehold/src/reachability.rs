@@ -176,9 +176,11 @@ impl Monitor {
             *lock(&self.decline_reason) = verdict.decline_reason();
             tokio::select! {
                 biased;
-                Some(result) = probes.next() => match result.map(|probe| self.fault(probe)) {
-                    Ok(Some(cause)) => verdict.cause = Some(cause),
-                    Ok(None) => verdict.on_answer(),
+                Some(result) = probes.next() => match result {
+                    Ok(probe) => match self.fault(probe) {
+                        Some(cause) => verdict.cause = Some(cause),
+                        None => verdict.on_answer(),
+                    },
                     Err(_elapsed) => {}
                 },
                 _ = ticks.tick() => {

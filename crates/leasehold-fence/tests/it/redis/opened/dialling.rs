@@ -23,6 +23,10 @@ impl Resource for Probed {
         let data = self.0.open(access).await?;
         Ok((self.0.clone(), data))
     }
+
+    async fn settle(&self, access: &Access, request: u64) -> Result<(), FencedError> {
+        self.0.settle(access, request).await
+    }
 }
 
 async fn open_probed(holder: &Holder, url: &str) -> (Database, Opened) {
