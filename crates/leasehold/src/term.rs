@@ -222,7 +222,7 @@ impl Term {
     /// Checks that the lease can still be trusted.
     ///
     /// Each call compares the current time with the lease's local deadline, and costs about as much as
-    /// reading a clock.
+    /// reading a clock. On Linux, that clock also counts the time during which the machine slept.
     ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")]

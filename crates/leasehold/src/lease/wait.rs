@@ -12,7 +12,19 @@
 //!
 //! Normally a caller gives up at its own time limit. But even the shortest wait must get a free lease from a
 //! slow store, so it goes on while the store answers each step within the [`progress_timeout`]. Unanswered
-//! steps never extend it. `docs/reference/holds.md` promises the resulting times.
+//! steps never extend it. `Lease::wait` and `Lease::try_once` promise the resulting times, and the unit tests
+//! check them. The retries of a single request are decided by a campaign, which does not know its caller's
+//! deadline, because the next caller may inherit it.
+//!
+//! * **On a silent store**, a call returns after its wait or the progress timeout, whichever is longer, or
+//!   sooner if its own request fails. An exclusive try takes 5 s more to learn the outcome of its request.
+//! * **On a slow store**, a wait of at least the progress timeout ends on time. A shorter one, and a sharer that
+//!   may join the current shared term, stay until they are served or refused, while each step is answered in
+//!   time. If many nodes join at once, a join is repeated for up to 30 s.
+//! * **In the backlog**, a try or a short wait stays for the progress timeout, less the age of its lane. So it
+//!   survives a burst or a stall, but leaves a lasting overload at the end of its wait, or after 0.5 s.
+//! * **At the end of a short exclusive wait**, the caller asks once for each place that seems free. If other
+//!   callers of its node still wait, it leaves out the places that were held during its wait.
 
 #[cfg(test)]
 mod tests;

@@ -51,10 +51,18 @@ impl Term {
     ///   token, the other names do not protect its data. The same holds for [`open_actor`](Self::open_actor).
     ///
     /// # Outages
-    /// Opening and later requests wait for a resource that cannot be reached, and log a warning. If only this
-    /// replica cannot reach it, an election or a group hands its work to another. Holds and scheduled jobs
-    /// cannot hand over, so each of their waits fails after a minute. In a stop, waits fail halfway to its
-    /// deadline. Under a [`LeaderGuard`](crate::LeaderGuard), the work moves only when you then drop the guard.
+    /// Opening and later requests wait for a resource that cannot be reached, and log a warning. Holds and
+    /// scheduled jobs cannot hand over, so each of their waits fails after a minute. In a stop, waits fail
+    /// halfway to its deadline, but after 2 s at the earliest.
+    ///
+    /// A replica that has been unable to use the resource for 7 s is unfit, and an election or a group hands
+    /// its work to a fit one. With the adapters of `leasehold-fence`, that includes a refused login, a missing
+    /// right and a read-only session, but no error of your own statements. Under a
+    /// [`LeaderGuard`](crate::LeaderGuard), the work moves only when you then drop the guard.
+    ///
+    /// A fault of all replicas moves nothing if it begins for them within about 5 s, and ends within about
+    /// 10 s. But a replica watches only the first 64 names, and only from its first term on. So such a fault
+    /// can move work once to each standby that has not led lately.
     ///
     /// An election or a group keeps `resource` for up to an hour after the term, to probe it. So anything that
     /// must close with the term belongs in the handle, or in an [actor](Self::open_actor).
