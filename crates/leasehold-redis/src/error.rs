@@ -117,6 +117,12 @@ pub(crate) fn is_connection_lost(error: &RedisError) -> bool {
     }
 }
 
+/// Whether a server has answered an attempt to connect, or has hung up. That says more than the error of another
+/// address of its name, at which nothing listens.
+pub(crate) fn is_from_server(error: &RedisError) -> bool {
+    !error.is_io_error() || (error.is_connection_dropped() && !error.is_connection_refusal())
+}
+
 /// Whether a request was refused because its keys are in several slots. Some proxies put `ERR` before the
 /// code.
 pub(crate) fn is_cross_slot(error: &RedisError) -> bool {

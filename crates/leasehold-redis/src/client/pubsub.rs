@@ -3,7 +3,7 @@
 //! The `redis` crate accepts no custom resolver for them, and would resolve host names in tokio's blocking
 //! pool. So this module opens the socket itself.
 
-use crate::config::Config;
+use crate::{config::Config, error::is_from_server};
 use leasehold_core::driver::link::Dialer;
 use leasehold_net::{TlsClient, Verify, ensure_provider};
 use redis::{Client, ConnectionAddr, RedisError, aio::PubSub};
@@ -23,7 +23,7 @@ pub(super) async fn open(client: &Client, config: &Config) -> Result<PubSub, Red
 
     // This follows the shared connection, whose doubts decide the order of the addresses.
     let open = |address, _| open_at(client, config, host, address);
-    Dialer::default().connect(host, *port, |error: &RedisError| !error.is_io_error(), open).await
+    Dialer::default().connect(host, *port, is_from_server, open).await
 }
 
 async fn open_at(

@@ -3,7 +3,7 @@
 use super::{cluster::Cluster, connection::Connection, pubsub};
 use crate::{
     config::{Config, Target},
-    error::{connect_error, setup_error, timeout_error},
+    error::{connect_error, is_from_server, setup_error, timeout_error},
 };
 use futures_util::future::join_all;
 use leasehold_core::{
@@ -206,7 +206,7 @@ impl Servers {
                         Ok(connection)
                     }
                 };
-                dialer.connect(host, *port, |error: &RedisError| !error.is_io_error(), open_at).await?
+                dialer.connect(host, *port, is_from_server, open_at).await?
             }
             // A Unix socket needs no name resolution.
             _ => open(options).await?,

@@ -150,12 +150,17 @@ fn extended_redis_behind_several_addresses_needs_no_ping_and_says_that_it_is_ful
         Runtime::new().unwrap().block_on(async {
             let server = Redis::new().start().await.unwrap();
             server.cli(&["ACL", "SETUSER", "default", "-ping"]);
-            let address = format!("redis://{NAME}:{}", server.addr().port());
+            let proxy = Proxy::start(server.addr()).await.unwrap();
+            let address = format!("redis://{NAME}:{}", proxy.addr().port());
             let _node = Node::connect(&address).await.unwrap();
 
-            server.cli(&["CONFIG", "SET", "maxclients", "1"]);
+            proxy.turn_away(usize::MAX, b"-ERR max number of clients reached\r\n");
             let error = Node::connect(&address).await.unwrap_err();
             assert!(error.to_string().contains("maxclients"), "{error}");
+            // Nothing listens at the second address, but that is not the cause.
+            proxy.turn_away(usize::MAX, b"");
+            let error = Node::connect(&address).await.unwrap_err();
+            assert!(!error.to_string().contains("connection refused"), "{error}");
         });
     });
 }
