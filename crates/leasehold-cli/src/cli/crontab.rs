@@ -19,7 +19,7 @@ pub struct Crontab {
     ///
     /// A job runs as its user, in HOME. Only root can run the jobs of other users. Those get the groups of their user, the
     /// variables of the file, and of leasehold's environment only PATH, LANG and TZ. They get neither LEASEHOLD_STORE nor
-    /// notes, and none of leasehold's descriptors or its terminal. Root refuses files, links and directories that another user
+    /// handoff state, and none of leasehold's descriptors or its terminal. Root refuses files, links and directories that another user
     /// owns or may write to.
     ///
     /// That check covers every part of the path, but accepts sticky directories such as /tmp. It accepts a
