@@ -118,7 +118,8 @@ impl TransactionLock {
     ///   session's own `tcp_user_timeout`. It does so too if a large result stays unread for that long. Behind a
     ///   pooler, the pooler's own TCP settings decide.
     /// * The work sees everything that earlier holders committed. The transaction is always `READ COMMITTED`,
-    ///   so each statement reads what was committed before it began.
+    ///   **even if the database's default is higher**, because a snapshot would be taken before the lock is
+    ///   granted. So data that the lock does not protect needs row locks.
     /// * `Ok` means committed. If the work ignores the error of a statement, the result is
     ///   [`LockError::Aborted`]; a plain `COMMIT` would silently roll back.
     /// * If this future is dropped, the rollback is already queued, and the client can be used again at once:

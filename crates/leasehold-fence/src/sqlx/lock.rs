@@ -25,7 +25,8 @@ impl Database {
     }
 
     /// Like [`exclusive`](Self::exclusive), for a shared lock or another timeout. The transaction is always
-    /// `READ COMMITTED`, so `work` sees all that earlier holders committed.
+    /// `READ COMMITTED`, **even if the database's default is higher**, so that `work` sees all that earlier
+    /// holders committed.
     ///
     /// sqlx cannot cancel a statement, so [`TransactionLock::interrupt`] does not apply: a statement of
     /// `work` runs to its end. If this future is dropped while it waits for the lock, the wait is cancelled

@@ -3,6 +3,8 @@
 //! The kernel of a frozen server still accepts connections, so an open connection does not show that its address
 //! is any good. The rule is therefore: after a connection was doubted, its address is tried last. So is
 //! one that another address has overtaken.
+//!
+//! The rule does not cover the nodes of a Redis Cluster, or servers behind an HTTP proxy, which other code dials.
 
 use super::first_ok;
 use crate::{
