@@ -1,7 +1,6 @@
 //! A write behind a fence, beside the same write without one.
 
 mod http;
-#[cfg(feature = "unreleased")]
 pub(crate) mod opened;
 mod postgres;
 mod redis;

@@ -56,7 +56,6 @@ mod crowd;
 mod entities;
 mod fenced;
 mod fences;
-#[cfg(feature = "unreleased")]
 mod forgetting;
 mod holds;
 mod idle;
@@ -159,12 +158,9 @@ fn measure(parts: &[&str]) -> anyhow::Result<Table> {
             "bytes" => entities::bytes::run(&mut table)?,
             "check" => check::run(&mut table),
             "fenced" => fenced::run(&mut table)?,
-            #[cfg(feature = "unreleased")]
             "opened" => fences::opened::run(&mut table)?,
             "fences" => fences::run(&mut table)?,
-            #[cfg(feature = "unreleased")]
             "forgetting" => forgetting::rate(&mut table)?,
-            #[cfg(feature = "unreleased")]
             "forgetting-million" => forgetting::million(&mut table)?,
             "scale" => scale::run(&mut table, "sqlite", 100_000)?,
             "schedules" => schedules::run(&mut table)?,

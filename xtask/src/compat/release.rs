@@ -35,7 +35,7 @@ const CHANGES: (&str, &str) = (
 );
 
 pub(crate) const LAST: Release = Release {
-    commit: "6c79537e0c2ad23364a0fce6b7b21819dfab8878",
+    commit: "c97a501d2792b9260b60477fdbc8d8a75243ec58",
     targets: "--bin=leasehold --bin=counter --bin=counter-0-1-3 --example=entities --example=messages --example=histories --example=changes",
     added: &[ENTITIES, MESSAGES, HISTORIES, CHANGES],
 };

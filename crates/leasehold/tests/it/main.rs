@@ -7,6 +7,8 @@ mod busy;
 #[cfg(all(unix, feature = "etcd"))]
 mod etcd;
 mod fenced_resource;
+#[cfg(feature = "sqlite")]
+mod forgotten_names;
 mod measured;
 mod on_signal;
 mod ractor_semantics;

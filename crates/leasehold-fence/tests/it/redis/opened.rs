@@ -254,3 +254,18 @@ async fn check_rights(flavour: Flavour) {
     assert_eq!(data.get::<u64>("{d}:s").await.unwrap(), 1);
     assert!(matches!(data.set("forbidden", 1).await, Err(FencedError::Failed(_))));
 }
+
+/// A term of that release may still ask whether its write has run, so its successor must carry that over.
+#[tokio::test]
+#[ignore = "needs Redis"]
+async fn the_record_of_requests_that_a_release_has_left_is_understood() {
+    let recorded = include_bytes!("../../../testdata/c97a501/requests");
+    let server = Redis::new().start().await.unwrap();
+    let mut restore = redis::cmd("MSET");
+    restore.arg("{d}:fence:l").arg(1).arg("{d}:requests:l").arg(&recorded[..]);
+    restore.exec_async(&mut connect(&server.url()).await).await.unwrap();
+    let holder = Holder::with_token(2).await;
+    open(&holder, connect(&server.url()).await).await.list_push(LIST, 4).await.unwrap();
+    let former = server.cli(&["GETRANGE", "{d}:requests:l", "32", "63"]).text();
+    assert_eq!(former, format!("{}{:16}", str::from_utf8(&recorded[..16]).unwrap(), 3));
+}
