@@ -26,7 +26,11 @@ use leasehold_core::{
     driver::link::backoff,
     handoff::{Ask, Ending, HandoffId, Kept, Otherwise, Step, To},
 };
-use std::{fmt, sync::Arc, time::Duration};
+use std::{
+    fmt,
+    sync::{Arc, Weak},
+    time::Duration,
+};
 use tokio::{
     sync::{Semaphore, SemaphorePermit, mpsc, watch},
     time::{Instant, sleep, sleep_until, timeout},
@@ -59,6 +63,20 @@ type Dial = dyn Fn(&ReplicaId) -> BoxFuture<'static, Result<(), Arc<str>>> + Sen
 /// The fitness of this replica for one election, or for the elections of one group.
 #[derive(Clone)]
 pub struct Health(Arc<Checks>);
+
+/// A [`Health`] that does not keep the probes of its resources running once the election has ended.
+#[derive(Debug, Clone)]
+pub(crate) struct WeakHealth(Weak<Checks>);
+
+impl WeakHealth {
+    pub(crate) fn of(health: &Health) -> Self {
+        Self(Arc::downgrade(&health.0))
+    }
+
+    pub(crate) fn upgrade(&self) -> Option<Health> {
+        self.0.upgrade().map(Health)
+    }
+}
 
 /// The state that the clones of a [`Health`] share.
 struct Checks {

@@ -35,6 +35,19 @@
 //! run. The ledger is needed because a lease only prevents concurrent runs: if a job took less time than the
 //! clock skew between two hosts, both would run it.
 //!
+//! # After a failed run
+//! A replica whose last run has failed lets the others try each new slot first, until a run succeeds on it. An
+//! error, a panic, a timeout and the loss of the lease all count as failures. The replica waits for the
+//! [`jitter`](ScheduleBuilder::jitter), and then for at most a second, or half of the interval if that is less.
+//! So this works only if the clocks of the hosts differ by less than half of that.
+//!
+//! If no other replica takes the slot, this one runs it. That second does not count towards an overlap with
+//! the next slot, or towards the pause before a retry, and the history shows the run's end as that much
+//! earlier. A replica that keeps failing does not wait for slots that are already overdue.
+//!
+//! Only the running [`Schedule`] remembers the failure. Manual runs do not count, and
+//! [`run_slot`](ScheduleBuilder::run_slot) knows nothing of earlier calls.
+//!
 //! # Passing state to the next run
 //! A run gets the state that the run before it has left with `leave_note`, from `run.term().inherited()`. A
 //! run that fails or is interrupted passes that state on, unless it leaves a new one. A run that succeeds
@@ -57,6 +70,7 @@ mod actor;
 mod attempt;
 mod builder;
 mod by_hand;
+mod deference;
 mod error;
 mod failure;
 mod handle;

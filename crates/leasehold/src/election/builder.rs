@@ -9,7 +9,7 @@ use crate::{
     client::admission::Lane,
     departure::{Departure, Successors},
     error::{ConfigError, StartError},
-    health::FurtherSuccessors,
+    health::{FurtherSuccessors, WeakHealth},
     lease_options::{LeaseOptions, lease_option_setters},
     node::Node,
     observe::standing::Standings,
@@ -462,6 +462,7 @@ impl ElectionBuilder {
         };
 
         let first_warm_ups = FirstWarmUps::of(warm_up_pool.as_ref());
+        let weak_health = WeakHealth::of(&health);
         let args = ElectionArgs {
             ctx,
             options,
@@ -491,6 +492,7 @@ impl ElectionBuilder {
             position: position_rx,
             leader: leader_rx,
             first_warm_ups,
+            health: weak_health,
         };
         let mut election =
             Election::new(&self.node, name, actor.clone(), observations, max_teardown_time, last_end);

@@ -4,6 +4,7 @@ use super::{ElectionMsg, FirstWarmUps, Leader, SuccessionMsg};
 use crate::{
     departure::{Departure, Successors},
     handoff::{HandOffError, Handover, Progress, Requester},
+    health::WeakHealth,
     node::Node,
     observe::{event::WorkerOutcome, standing::Standings},
     stop_plan::{DEFAULT_STOP_TIMEOUT, StopPlan},
@@ -95,6 +96,7 @@ pub(super) struct Observations {
     pub(super) position: watch::Receiver<Position>,
     pub(super) leader: watch::Receiver<Option<Leader>>,
     pub(super) first_warm_ups: FirstWarmUps,
+    pub(super) health: WeakHealth,
 }
 
 impl Election {
@@ -125,6 +127,10 @@ impl Election {
 
     pub(crate) const fn actor(&self) -> &ActorRef<ElectionMsg> {
         &self.actor
+    }
+
+    pub(crate) fn health(&self) -> WeakHealth {
+        self.observations.health.clone()
     }
 
     /// The name of the lease.

@@ -11,6 +11,7 @@
 
 use super::{
     attempt::{AttemptResult, head_start_secs},
+    deference::Deference,
     lane::{Availability, Lane, StandingBy},
     message::{AttemptEnd, ScheduleMsg},
     reading::{LedgerRead, is_stalled, read_ledger, retire},
@@ -32,7 +33,7 @@ use crate::{
 use leasehold_core::{
     Fence, LeaseRecord, Retry, StoreError,
     campaign::Defeat,
-    schedule::{Definition, LATE, Ledger, Outlook, Slot, StoredLedger},
+    schedule::{Definition, LATE, Ledger, Outlook, Slot, SlotOutcome, StoredLedger},
     sync::{AbortOnDrop, spawn},
 };
 use ractor::{Actor, ActorProcessingErr, ActorRef};
@@ -68,6 +69,8 @@ pub(crate) struct ScheduleState {
     lanes: BTreeMap<u8, Lane>,
     /// The fencing token of this replica's last attempt in each lane, if its job failed.
     failed_fences: BTreeMap<u8, Fence>,
+    /// Lets the others try new slots first after a failed run.
+    deference: Deference,
     /// When this replica went to sleep, and when it reads the ledger again.
     sleep_interval: Option<Range<Slot>>,
     /// This replica's entry in the store's list of the live replicas with its definition. `None` until the
@@ -154,6 +157,7 @@ impl Actor for ScheduleActor {
             read_task: None,
             lanes: BTreeMap::new(),
             failed_fences: BTreeMap::new(),
+            deference: Deference::default(),
             sleep_interval: None,
             roster_entry: None,
             _subscription: subscription,
@@ -474,16 +478,30 @@ impl ScheduleState {
         };
 
         let now = self.args.settings.now();
-        let outlook = self.outlook(ledger, now);
+        let mut outlook = self.outlook(ledger, now);
         let has_work = outlook.due.is_some() || !outlook.under_way.is_empty();
         let next_poll = now.plus(self.poll_interval_secs(ledger, has_work));
         let wake_at = self.next_wake_up(ledger, &outlook, now, next_poll);
+        let wait = self.wait_for_others(ledger, &outlook);
         self.sleep_interval = Some(now..wake_at);
         self.sleep(wake_at);
+        if !wait.is_zero() {
+            outlook.due = None;
+            self.sleep_interval = None;
+            self.alarm.set_if_earlier(self.args.settings.ctx.now().after(wait), wait);
+        }
         if !has_work {
             self.pauses.reset();
         }
         self.update_lanes(outlook);
+    }
+
+    /// Returns how much longer this replica leaves the due slot to the others, because its last run has failed.
+    fn wait_for_others(&self, ledger: &Ledger, outlook: &Outlook) -> Duration {
+        if !outlook.due.is_some_and(|lane| self.is_idle(lane) && takes_new_slot(ledger, lane)) {
+            return Duration::ZERO;
+        }
+        self.deference.remaining_wait(ledger, self.args.jitter, self.args.settings.ctx.wall_clock.time())
     }
 
     /// Returns how long the ledger may go unread. `has_work` is whether a slot is due or running.
@@ -598,12 +616,19 @@ impl ScheduleState {
             );
         }
         let lease = Lease::with(node, name, self.args.options.clone());
+        let lag = match &self.cached_ledger {
+            Some(StoredLedger { ledger, .. }) if takes_new_slot(ledger, lane) => {
+                self.deference.next_lag(ledger, self.args.settings.ctx.wall_clock.time())
+            }
+            _ => Duration::ZERO,
+        };
         let trying = Lane::attempt(
             &self.me,
             &self.args.settings,
             lease,
             should_queue,
             lane,
+            lag,
             self.cached_ledger.clone(),
         );
         self.lanes.insert(lane, trying);
@@ -637,12 +662,16 @@ impl ScheduleState {
             return self.stop_if_idle();
         }
         match end {
-            AttemptEnd::Held(Ok(AttemptResult { ledger, failed_fence })) => {
+            AttemptEnd::Held(Ok(AttemptResult { ledger, fence, outcome })) => {
                 self.pauses.reset();
-                if let Some(fence) = failed_fence {
-                    self.failed_fences.insert(lane, fence);
-                } else {
-                    self.failed_fences.remove(&lane);
+                self.failed_fences.remove(&lane);
+                match outcome {
+                    Some(SlotOutcome::Done) => self.deference.on_success(),
+                    Some(SlotOutcome::Failed(_)) => {
+                        self.failed_fences.insert(lane, fence);
+                        self.on_run_failed(&ledger.ledger);
+                    }
+                    _ => {}
                 }
                 self.on_write(ledger);
             }
@@ -653,6 +682,12 @@ impl ScheduleState {
             }
             AttemptEnd::Failed(HoldError::Stopped { .. }) => self.me.stop(None),
             AttemptEnd::Failed(error) => {
+                // A run has no outcome if a resource has ended its term, or a child has panicked.
+                if !matches!(error, HoldError::NotAcquired { .. })
+                    && let Some(stored) = self.cached_ledger.clone()
+                {
+                    self.on_run_failed(&stored.ledger);
+                }
                 // Only a store error says how soon a retry can succeed.
                 let retry = match &error {
                     HoldError::NotAcquired { defeat: Defeat::Store(cause), .. } => cause.retry(),
@@ -660,6 +695,13 @@ impl ScheduleState {
                 };
                 self.back_off(&error, retry);
             }
+        }
+    }
+
+    /// Lets the others try the next slots first. With `led_by`, no other replica would.
+    fn on_run_failed(&mut self, ledger: &Ledger) {
+        if self.args.led_by.is_none() {
+            self.deference.on_failure(ledger, self.args.settings.ctx.wall_clock.time());
         }
     }
 
@@ -675,6 +717,11 @@ impl ScheduleState {
             self.refresh();
         }
     }
+}
+
+/// Returns whether an attempt in `lane` would claim a new slot, because the lane has no run to repeat.
+fn takes_new_slot(ledger: &Ledger, lane: u8) -> bool {
+    ledger.runs.iter().all(|run| run.lane != lane)
 }
 
 /// Spawns a task that asks the replicas of the `displaced` definition to read the ledger.

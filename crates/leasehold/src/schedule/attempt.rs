@@ -10,7 +10,7 @@ use super::{
     settings::{LONGEST_SLEEP, Settings},
     versions,
 };
-use crate::{observe::telemetry, term::Term};
+use crate::{health::WeakHealth, observe::telemetry, support::reply::Callback, term::Term};
 use leasehold_core::{
     Fence, StoreError, Verb,
     schedule::{
@@ -42,8 +42,10 @@ fn already_marked_message(since: Slot) -> String {
 pub(crate) struct AttemptResult {
     /// The ledger as the attempt has left it.
     pub(super) ledger: StoredLedger,
-    /// The fencing token of the attempt, if its job failed.
-    pub(super) failed_fence: Option<Fence>,
+    /// The fencing token of the attempt.
+    pub(super) fence: Fence,
+    /// How the job has ended; `None` if the attempt found nothing to run.
+    pub(super) outcome: Option<SlotOutcome>,
 }
 
 /// Returns how many seconds a replica adds to the retry pause after its own job has failed: one per attempt,
@@ -54,10 +56,12 @@ pub(super) fn head_start_secs(attempt: u32) -> i64 {
 }
 
 /// Runs the next due slot in the lane whose lease `term` holds. `on_claim` receives the ledger when the run
-/// begins, because runs in other lanes may then begin too.
+/// begins, because runs in other lanes may then begin too. The ledger is changed as if the clock were `lag`
+/// behind.
 pub(super) async fn attempt(
     settings: Arc<Settings>,
     lane: u8,
+    lag: Duration,
     cached_ledger: Option<StoredLedger>,
     term: Term,
     on_claim: impl Fn(StoredLedger) + Send,
@@ -75,26 +79,23 @@ pub(super) async fn attempt(
     };
 
     let is_ending = *settings.ending.borrow();
-    let begin = |ledger: &mut Ledger, now| {
+    let begin = |ledger: &mut Ledger, _| {
         if is_ending {
             return (None, Vec::new());
         }
-        claim_next_slot(&settings, ledger, &Settings::author(lane, &term, now), version_check.as_ref())
+        let author = Settings::author(lane, &term, settings.now_behind(lag));
+        claim_next_slot(&settings, ledger, &author, version_check.as_ref())
     };
     let (begun, ledger) =
         settings.change(cached_ledger, Some(&term), begin).await.inspect_err(|_| term.pass_on())?;
     let Some(begun) = begun else {
         term.pass_on();
-        return Ok(AttemptResult { ledger, failed_fence: None });
+        return Ok(AttemptResult { ledger, fence: term.fence(), outcome: None });
     };
 
     on_claim(ledger.clone());
-    let (outcome, ledger) = run_claimed(&settings, lane, begun, ledger, &term).await?;
-    let failed_fence = match outcome {
-        SlotOutcome::Failed(_) => Some(term.fence()),
-        _ => None,
-    };
-    Ok(AttemptResult { ledger, failed_fence })
+    let (outcome, ledger) = run_claimed(&settings, lane, lag, begun, ledger, &term).await?;
+    Ok(AttemptResult { ledger, fence: term.fence(), outcome: Some(outcome) })
 }
 
 /// Whether this replica may run [inherited](is_inherited) slots. Finding that out takes a request to the
@@ -200,6 +201,11 @@ pub(super) async fn run_job(
     ledger: &Ledger,
     term: &Term,
 ) -> JobEnd {
+    if let Some(health) = settings.election_health.as_ref().and_then(WeakHealth::upgrade) {
+        let monitors = health.monitors();
+        term.work.lend_monitors(monitors, Callback::new(move |check| health.add_dependency(check)));
+    }
+
     let Begun { slot, previous: since, attempt } = begun;
     let id = SlotId { schedule: settings.name.clone(), slot };
     let late = slot.since(settings.ctx.wall_clock.time());
@@ -242,10 +248,11 @@ pub(super) const fn job_has_run(error: StoreError) -> StoreError {
 }
 
 /// Runs a claimed slot, and records its outcome and the slots that it overlaps. Then waits for the rest of
-/// `at_least_for`.
+/// `at_least_for`. The ledger is changed as if the clock were `lag` behind.
 pub(super) async fn run_claimed(
     settings: &Settings,
     lane: u8,
+    lag: Duration,
     begun: Begun,
     ledger: StoredLedger,
     term: &Term,
@@ -260,10 +267,10 @@ pub(super) async fn run_claimed(
     };
     // Use `join!` and not `select!`, because a change of the ledger that is dropped halfway would lose its
     // reports.
-    let (job_end, ledger) = tokio::join!(job, record_overlaps(settings, lane, ledger, term, done_rx));
+    let (job_end, ledger) = tokio::join!(job, record_overlaps(settings, lane, lag, ledger, term, done_rx));
 
-    let finish = |ledger: &mut Ledger, now| {
-        let author = Settings::author(lane, term, now);
+    let finish = |ledger: &mut Ledger, _| {
+        let author = Settings::author(lane, term, settings.now_behind(lag));
         let reports = job_end.record(ledger, begun.slot, |ledger| {
             ledger.finish_with(&author, job_end.outcome.clone(), settings.retry_pause)
         });
@@ -287,20 +294,24 @@ pub(super) async fn run_claimed(
 async fn record_overlaps(
     settings: &Settings,
     lane: u8,
+    lag: Duration,
     mut stored_ledger: StoredLedger,
     term: &Term,
     mut done_rx: oneshot::Receiver<()>,
 ) -> StoredLedger {
-    while let Some(next) = stored_ledger.ledger.definition.timetable.next(settings.now()) {
-        while settings.now() < next {
-            let pause =
-                next.until(settings.ctx.wall_clock.time()).clamp(Duration::from_millis(1), LONGEST_SLEEP);
+    while let Some(next) = stored_ledger.ledger.definition.timetable.next(settings.now_behind(lag)) {
+        while settings.now_behind(lag) < next {
+            let pause = next
+                .until(settings.ctx.wall_clock.time() - lag)
+                .clamp(Duration::from_millis(1), LONGEST_SLEEP);
             if timeout(pause, &mut done_rx).await.is_ok() {
                 return stored_ledger;
             }
         }
-        let record =
-            |ledger: &mut Ledger, now| ((), ledger.still_running(&Settings::author(lane, term, now)));
+        let record = |ledger: &mut Ledger, _| {
+            let author = Settings::author(lane, term, settings.now_behind(lag));
+            ((), ledger.still_running(&author))
+        };
         let cached = Some(stored_ledger.clone());
         match settings.with_timeout(Verb::WriteSchedule, settings.change(cached, Some(term), record)).await {
             Ok(((), ledger)) => stored_ledger = ledger,

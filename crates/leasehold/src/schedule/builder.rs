@@ -15,6 +15,7 @@ use super::{
 use crate::{
     election::{Election, Position},
     error::ConfigError,
+    health::WeakHealth,
     lease_options::{LeaseOptions, lease_option_setters},
     node::Node,
     observe::telemetry,
@@ -77,6 +78,7 @@ pub struct ScheduleBuilder<P> {
     jitter: Duration,
     on_failure: Option<FailureHook>,
     led_by: Option<watch::Receiver<Position>>,
+    election_health: Option<WeakHealth>,
     pub(super) options: LeaseOptions,
 }
 
@@ -232,6 +234,9 @@ impl<P: Promise> ScheduleBuilder<P> {
     /// Sets the longest random pause before this replica tries to run a slot. The first replica that tries
     /// runs the slot. Default 10 ms. To spread runs evenly over the replicas, set a longer time than the
     /// difference between their clocks.
+    ///
+    /// A replica [whose last run has failed](super#after-a-failed-run) waits for all of this time, up to a
+    /// quarter of the interval or 30 s.
     pub const fn jitter(mut self, most: Duration) -> Self {
         self.jitter = most;
         self
@@ -240,10 +245,16 @@ impl<P: Promise> ScheduleBuilder<P> {
     /// Lets only the leader of this election run slots. If a slot falls due while there is no leader, the
     /// next leader runs it. Default: any replica runs slots.
     ///
-    /// The leader also runs all retries, and failed jobs do not end its term. So if only the leader cannot
-    /// reach your database, no run succeeds until another replica leads.
+    /// The resources that a run [opens](crate::Term::open) count for the election's health, like those of its
+    /// worker. So a leader that cannot reach one hands the lead to a replica that is not known to have that
+    /// fault. The run stays where it is, and each of its waits for the resource still fails after a minute.
+    /// An hour after its last run, a replica forgets the resource.
+    ///
+    /// The leader also runs all retries, and no other failure of a job ends its term. So if the job does not
+    /// open its database that way, and only the leader cannot reach it, no run succeeds.
     pub fn led_by(mut self, election: &Election) -> Self {
         self.led_by = Some(election.position());
+        self.election_health = Some(election.health());
         self
     }
 
@@ -285,6 +296,7 @@ impl<P: Promise> ScheduleBuilder<P> {
             jitter: DEFAULT_JITTER,
             on_failure: None,
             led_by: None,
+            election_health: None,
             options: LeaseOptions::default(),
         }
     }
@@ -428,6 +440,7 @@ impl<P: Promise> ScheduleBuilder<P> {
             initial_ledger: Ledger::new(definition, since),
             retry_pause: self.retry_pause,
             on_failure: self.on_failure.clone(),
+            election_health: self.election_health.clone(),
             ending: watch::Sender::new(false),
             newest_ledger: Mutex::new(None),
         })

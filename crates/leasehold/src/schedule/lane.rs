@@ -67,13 +67,15 @@ impl Lane {
     /// the lease is held, the task gives up at once, unless `should_queue` is set.
     ///
     /// The task also sends its stop handle as `ScheduleMsg::HoldStarted`, and the ledger as
-    /// `ScheduleMsg::Changed` when it claims a slot. `cached_ledger` is the actor's copy of the ledger.
+    /// `ScheduleMsg::Changed` when it claims a slot. `cached_ledger` is the actor's copy of the ledger, and
+    /// `lag` is how far the attempt's clock is behind.
     pub(super) fn attempt(
         me: &ActorRef<ScheduleMsg>,
         settings: &Arc<Settings>,
         lease: Lease,
         should_queue: bool,
         lane: u8,
+        lag: Duration,
         cached_ledger: Option<StoredLedger>,
     ) -> Self {
         let me = me.clone();
@@ -98,7 +100,7 @@ impl Lane {
                     term.pass_on();
                     return Ok(None);
                 }
-                Ok::<_, Infallible>(Some(attempt(settings, lane, cached_ledger, term, on_claim).await))
+                Ok::<_, Infallible>(Some(attempt(settings, lane, lag, cached_ledger, term, on_claim).await))
             };
             let cancelled_before_work = async {
                 let _ = cancel_rx.await;

@@ -195,7 +195,8 @@ async fn claim_and_run(settings: &Settings, slot: Slot, term: &Term) -> Result<S
         .map_err(|timetable| ScheduleError::HasTimetable { name: settings.name.clone(), timetable })?;
     Ok(match decision {
         Claimed::Begun(begun) => {
-            let (outcome, _ledger) = run_claimed(settings, FIRST_LANE, begun, ledger, term).await?;
+            let (outcome, _ledger) =
+                run_claimed(settings, FIRST_LANE, Duration::ZERO, begun, ledger, term).await?;
             SlotStep::Ran(outcome)
         }
         Claimed::RetryAt(at) => SlotStep::RetryAt(at),

@@ -11,6 +11,7 @@ use super::{
 };
 use crate::{
     context::Context,
+    health::WeakHealth,
     observe::{event::Happening, telemetry},
     term::Term,
 };
@@ -52,6 +53,8 @@ pub(super) struct Settings {
     /// The pause before the first retry of a failed slot; `None` for the default.
     pub(super) retry_pause: Option<Duration>,
     pub(super) on_failure: Option<FailureHook>,
+    /// The health of the election of `led_by`, for which the resources of the runs count.
+    pub(super) election_health: Option<WeakHealth>,
     /// Becomes `true` once this replica begins no more slots.
     pub(super) ending: watch::Sender<bool>,
     /// The newest ledger that was seen. It replaces one that the store has lost.
@@ -70,6 +73,11 @@ impl Settings {
     /// Returns the wall-clock time, in whole seconds.
     pub(super) fn now(&self) -> Slot {
         Slot::at(self.ctx.wall_clock.time())
+    }
+
+    /// Returns the wall-clock time of `lag` ago, in whole seconds.
+    pub(super) fn now_behind(&self, lag: Duration) -> Slot {
+        Slot::at(self.ctx.wall_clock.time() - lag)
     }
 
     /// Returns this replica's definition, which need not be the one in force.

@@ -55,6 +55,7 @@ impl Term {
     /// replica cannot reach it, an election or a group hands its work to another. Holds and scheduled jobs
     /// cannot hand over, so each of their waits fails after a minute. In a stop, waits fail halfway to its
     /// deadline. Under a [`LeaderGuard`](crate::LeaderGuard), the work moves only when you then drop the guard.
+    /// The resources of a job with [`led_by`](crate::schedule::ScheduleBuilder::led_by) count for its election.
     ///
     /// An election or a group keeps `resource` for up to an hour after the term, to probe it. So anything that
     /// must close with the term belongs in the handle, or in an [actor](Self::open_actor).

@@ -15,10 +15,14 @@ use super::{
     resources::Resources,
     supervised::EndRecord,
 };
-use crate::support::reply::Recipient;
+use crate::{
+    reachability::Monitors,
+    support::reply::{Callback, Recipient},
+    unfit::Check,
+};
 use leasehold_core::{Clock, WorkEnd, sync::lock};
 use std::sync::{
-    Arc, Mutex,
+    Arc, Mutex, OnceLock,
     atomic::{AtomicBool, Ordering},
 };
 use tokio::runtime::Handle;
@@ -32,10 +36,18 @@ pub(crate) struct WorkState {
     pub(crate) resources: Resources,
     pub(crate) guards: Guards,
     leadership: Option<Box<Leadership>>,
+    /// Set for the run of a schedule that is led by an election.
+    lent_monitors: OnceLock<Box<LentMonitors>>,
     /// Whether the user's code has been called. If not, the term is released as unused.
     has_begun: AtomicBool,
     /// How the work has ended, if its result does not show that.
     end: Mutex<Option<WorkEnd>>,
+}
+
+/// The parts of an election's [`Leadership`] that make the resources of a hold count for its health.
+struct LentMonitors {
+    monitors: Arc<Monitors>,
+    on_need: Callback<Check>,
 }
 
 impl WorkState {
@@ -49,6 +61,7 @@ impl WorkState {
             resources: Resources::default(),
             guards: Guards::default(),
             leadership: None,
+            lent_monitors: OnceLock::new(),
             has_begun: AtomicBool::new(false),
             end: Mutex::default(),
         }
@@ -78,6 +91,20 @@ impl WorkState {
     /// Returns the state that is specific to elections, or `None` for a hold.
     pub(crate) fn leadership(&self) -> Option<&Leadership> {
         self.leadership.as_deref()
+    }
+
+    /// Lets an election watch the resources that this hold opens from now on.
+    pub(crate) fn lend_monitors(&self, monitors: Arc<Monitors>, on_need: Callback<Check>) {
+        self.lent_monitors.get_or_init(|| Box::new(LentMonitors { monitors, on_need }));
+    }
+
+    /// Returns what watches the work's resources, and where their checks go, if they count for an election.
+    pub(super) fn monitors(&self) -> Option<(&Monitors, &Callback<Check>)> {
+        if let Some(leadership) = self.leadership() {
+            return Some((&leadership.monitors, &leadership.on_need));
+        }
+        let lent = self.lent_monitors.get()?;
+        Some((&lent.monitors, &lent.on_need))
     }
 
     /// Records that the user's code is about to be called.

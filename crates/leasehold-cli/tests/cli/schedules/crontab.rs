@@ -1,5 +1,6 @@
 //! `crontab`: a whole file in one process.
 
+mod broken;
 mod jobs;
 mod reading;
 mod reloading;

@@ -52,7 +52,7 @@ pub(super) struct Link {
     tokens: Vec<(Mark, Fence)>,
     /// `None` if the resource is the user's actor.
     adapter: Option<Arc<dyn Adapter>>,
-    /// Set for an adapter in an election or a group.
+    /// Set for an adapter in an election, a group, or a schedule with `led_by`.
     monitor: Option<Arc<Monitor>>,
     /// Why the last attempt has failed, for the error of a caller that gives up.
     last_failure: Mutex<Option<String>>,
@@ -75,13 +75,10 @@ impl Link {
         let grants = term.claims().iter().map(|claim| &claim.grant);
         let mut tokens: Vec<_> = grants.map(|grant| (mark_of(grant.name()), grant.fence())).collect();
         tokens.sort_by(|(a, _), (b, _)| a.lease.cmp(&b.lease));
-        let monitor = match (term.work.leadership(), &adapter) {
-            (Some(leadership), Some(adapter)) => leadership.monitors.watch(
-                &entry.mark,
-                adapter.clone(),
-                term.work.children.worker_runtime(),
-                &leadership.on_need,
-            ),
+        let monitor = match (term.work.monitors(), &adapter) {
+            (Some((monitors, on_need)), Some(adapter)) => {
+                monitors.watch(&entry.mark, adapter.clone(), term.work.children.worker_runtime(), on_need)
+            }
             _ => None,
         };
         Ok(Arc::new(Self {

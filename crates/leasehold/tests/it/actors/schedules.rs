@@ -1,6 +1,7 @@
 //! Schedules: which slots run when replicas start late, jobs take long, or processes die.
 
 mod asked;
+mod broken;
 mod failures;
 mod histories;
 mod marks;

@@ -46,7 +46,10 @@ async fn a_broken_replica_whose_clock_is_ahead_leaves_the_retry_to_another() {
     let _sound =
         minutely(&stage.node("sound").await, AtLeastOnce::default()).run(runs.job(MS)).await.unwrap();
     sleep(MINUTE * 7 / 2).await;
-    assert_eq!(runs.all(), [1, 2, 3].map(|slot| (slot, "sound".to_owned(), 2)));
+    assert_eq!(
+        runs.all(),
+        [(1, 2), (2, 1), (3, 1)].map(|(slot, attempt)| (slot, "sound".to_owned(), attempt))
+    );
 }
 
 #[tokio::test(start_paused = true)]
