@@ -14,13 +14,13 @@ use axum::{
     response::IntoResponse,
     routing::get,
 };
-use leasehold::store::{Retry, StoreErrorKind, campaign::Obstacle};
+use leasehold::store::{Retry, StoreErrorKind, campaign::Obstacle, sync::lock};
 use prometheus::{Encoder, Registry, TEXT_FORMAT, TextEncoder};
 use std::{
     fmt::Write,
     net::{SocketAddr, TcpListener},
     sync::{
-        Arc,
+        Arc, Mutex,
         atomic::{AtomicBool, Ordering},
     },
 };
@@ -37,8 +37,8 @@ pub(crate) struct Page {
     pub(crate) ready: Box<dyn Fn() -> bool + Send + Sync>,
     /// Knows whether the first warm-ups have ended.
     pub(crate) meter: Arc<Meter>,
-    /// Whether `/readyz` has ever answered 200.
-    pub(crate) was_ready: AtomicBool,
+    /// Whether `/readyz` has answered 200 since `ready` got its last condition.
+    pub(crate) was_ready: Arc<Mutex<bool>>,
 }
 
 /// Serves the endpoint at `address` until the runtime ends. Returns the actual address.
@@ -134,15 +134,18 @@ impl Page {
     /// Answers `/readyz` with whether this process accepts requests. A replica that waits for its lease is
     /// ready too; its role is shown only for information.
     fn readiness(&self) -> (StatusCode, String) {
+        // The lock keeps an answer that has missed a new condition from being remembered.
+        let mut was_ready = lock(&self.was_ready);
         if !(self.ready)() {
             return (StatusCode::SERVICE_UNAVAILABLE, "not ready\n".to_owned());
         }
         // Only a new process waits for its warm-ups. An election that all replicas start later would otherwise
         // take them out of service together.
-        if !self.was_ready.load(Ordering::Relaxed) && !self.meter.has_warmed_up() {
+        if !*was_ready && !self.meter.has_warmed_up() {
             return (StatusCode::SERVICE_UNAVAILABLE, "warming up\n".to_owned());
         }
-        self.was_ready.store(true, Ordering::Relaxed);
+        *was_ready = true;
+        drop(was_ready);
 
         let mut text = "ready\n".to_owned();
         for position in self.positions.snapshot() {

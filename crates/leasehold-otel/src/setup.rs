@@ -164,6 +164,8 @@ impl Setup {
     ///
     /// Until `/readyz` has first answered 200, it also waits for each election and group that keeps warm to
     /// [warm up](leasehold::Election::warmed_up). So let `ready` return `false` until you have started those.
+    /// A `Replica` of `leasehold-service` does that for you, from the moment at which it gets this telemetry, and
+    /// waits for the warm-ups even if `/readyz` has answered 200 before.
     pub fn ready(mut self, ready: impl Fn() -> bool + Send + Sync + 'static) -> Self {
         self.ready = Box::new(ready);
         self

@@ -15,7 +15,7 @@ use crate::{
     sampler::KeepLeaderChanges,
 };
 use futures_util::FutureExt;
-use leasehold::{Node, NodeBuilder, shutdown::Signals};
+use leasehold::{Node, NodeBuilder, shutdown::Signals, store::sync::lock};
 use opentelemetry::{metrics::MeterProvider, trace::TracerProvider};
 use opentelemetry_sdk::{
     Resource,
@@ -27,7 +27,7 @@ use std::{
     net::SocketAddr,
     panic::{AssertUnwindSafe, resume_unwind},
     sync::{
-        Arc, Once, OnceLock,
+        Arc, Mutex, Once, OnceLock,
         atomic::{AtomicBool, Ordering},
     },
     thread,
@@ -92,6 +92,8 @@ pub struct Telemetry {
     log_warnings_once: Once,
     /// The additional readiness check that `require_ready` sets.
     extra_ready_check: Arc<OnceLock<ReadyCheck>>,
+    /// Whether `/readyz` has answered 200, after which it waits for no warm-up.
+    was_ready: Arc<Mutex<bool>>,
     is_stopping: watch::Sender<bool>,
 }
 
@@ -126,6 +128,7 @@ impl Telemetry {
             minor_warnings: Warnings::new(),
             log_warnings_once: Once::new(),
             extra_ready_check: Arc::default(),
+            was_ready: Arc::default(),
             is_stopping: watch::Sender::new(false),
         };
 
@@ -269,7 +272,7 @@ impl Telemetry {
                 reload_failed: meter.reload_failed().clone(),
                 ready: self.ready_check(setup.ready),
                 meter: meter.clone(),
-                was_ready: AtomicBool::new(false),
+                was_ready: self.was_ready.clone(),
             };
             self.address = Some(page::serve(page, address, runtime)?);
         }
@@ -340,9 +343,13 @@ impl Telemetry {
     }
 
     /// Adds a condition to `/readyz`, besides that of [`Setup::ready`]. Only the first call has an effect.
+    /// The process then counts as new again, because an earlier answer has known nothing of its warm-ups.
     #[doc(hidden)]
     pub fn require_ready(&self, is_ready: impl Fn() -> bool + Send + Sync + 'static) {
-        self.extra_ready_check.get_or_init(|| Box::new(is_ready));
+        let mut was_ready = lock(&self.was_ready);
+        if self.extra_ready_check.set(Box::new(is_ready)).is_ok() {
+            *was_ready = false;
+        }
     }
 
     /// Shows in a metric and at `/healthz` whether the `leasehold` command could reload its crontab.

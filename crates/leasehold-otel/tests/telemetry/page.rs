@@ -52,6 +52,23 @@ async fn only_a_new_process_is_unready_while_it_warms_up() {
     }
 }
 
+/// A `Replica` adds its condition when it gets a telemetry that already serves the page.
+#[tokio::test(start_paused = true)]
+async fn a_probe_before_the_replica_exists_does_not_end_the_wait_for_warm_ups() {
+    let rig = Rig::with_page();
+    let page = rig.page();
+    assert_eq!(scrape(page, "/readyz").0, 200, "a program may never have a replica");
+    rig.telemetry.require_ready(|| true);
+
+    let _leader = rig.node("leader").await.election("l").campaign().await.unwrap();
+    tokio::time::sleep(SECOND).await;
+    let standby = rig.node("a").await.election("l").warm_up(|| tokio::time::sleep(20 * SECOND));
+    let standby = standby.keep_warm(true).campaign().await.unwrap();
+    assert_eq!(scrape(page, "/readyz"), (503, "warming up\n".to_owned()));
+    standby.warmed_up().await;
+    assert_eq!(scrape(page, "/readyz").0, 200);
+}
+
 /// For a load balancer that sends requests to the leader.
 #[tokio::test(start_paused = true)]
 async fn whoever_asks_for_the_leader_is_answered_by_the_leader_alone_also_beyond_the_limit_of_labels() {
