@@ -10,8 +10,8 @@ metadata:
   name: shop
 spec:
   replicas: 3
-  # With `keep_warm`, a new pod is ready only when it has preloaded its state, after ten minutes at the latest. The default of 600
-  # would mark such a rollout as failed.
+  # With `keep_warm`, a new pod is ready only when it has preloaded its state, which may take ten minutes. The default of 600
+  # would mark such a rollout as failed. A pod that can load nothing stays unready, and so stops its rollout.
   progressDeadlineSeconds: 900
   strategy:
     # One pod at a time, and only once its replacement is ready. The default of 25% can stop a shard's holder and standby together.

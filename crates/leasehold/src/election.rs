@@ -36,7 +36,7 @@ pub use leader::Leader;
 pub(crate) use lifecycle::Involvement;
 pub(crate) use pacer::Pacer;
 pub(crate) use warm_up::{WarmUp, WarmUpObserver, WarmUpProgress};
-pub(crate) use warm_up_pool::{FirstWarmUps, UnreadyGuard, WarmUpPool};
+pub(crate) use warm_up_pool::{FailedWarmUps, FirstWarmUps, UnreadyGuard, WarmUpPool};
 pub(crate) use warmer::{StandbyMode, WarmerMsg};
 
 use crate::{

@@ -244,7 +244,8 @@ impl ElectionBuilder {
     /// * A warm-up times out after 10 minutes. Each timeout doubles the limit for the next attempt.
     ///
     /// # Deploys
-    /// Stop an old replica only when the new one has [warmed up](Election::warmed_up).
+    /// Stop an old replica only when the new one has [warmed up](Election::warmed_up). A replica whose
+    /// warm-ups all fail or hang does not warm up unless it leads.
     ///
     /// # If the lease becomes vacant before this replica is warm
     /// Whatever its priority, this replica waits before it requests the lease, so that a warm candidate can

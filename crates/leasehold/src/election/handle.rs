@@ -200,9 +200,12 @@ impl Election {
     /// Waits until this replica has warmed up since it started the election. A deploy should wait for this
     /// before it stops the next replica. The endpoint `/readyz` of `leasehold-otel` does so.
     ///
-    /// The future resolves when the first warm-up has succeeded or failed, when the first term needs none, or
-    /// when the election has ended. It resolves after 10 minutes at the latest, and at once without
-    /// [`keep_warm`](crate::ElectionBuilder::keep_warm). So it does not promise that a result exists.
+    /// The future resolves when a warm-up has succeeded, when this replica's worker has started, or when the
+    /// election has ended. It has no time limit: while another replica leads and all warm-ups fail or hang, it
+    /// stays pending, which stops the deploy of a release that cannot load.
+    ///
+    /// Without [`keep_warm`](crate::ElectionBuilder::keep_warm), it resolves at once, because the replica loads
+    /// nothing until a leader asks it to take over.
     ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")]

@@ -252,6 +252,9 @@ impl Succession {
     /// `Granted` only now, because that event confirms the takeover to the old leader.
     pub(super) fn on_started(&mut self, fence: Fence) {
         self.step(Event::Granted(fence));
+        if let Some(warmer) = &self.warmer {
+            warmer.give_proof();
+        }
         if let Some(start_span) = self.start_span.take() {
             start_span.end("started", None);
         }

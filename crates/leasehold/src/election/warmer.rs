@@ -221,6 +221,13 @@ impl Warmer {
         }
     }
 
+    /// Records that this replica can work, which a new one must show before it is ready.
+    pub(super) fn give_proof(&self) {
+        if let Some(pool) = &self.pool {
+            pool.on_proof();
+        }
+    }
+
     /// Returns whether this replica has a result, or runs a warm-up that is worth finishing.
     ///
     /// One that serves only a handoff counts only while that leader may ask again. A leaver starts them on
@@ -281,7 +288,8 @@ impl Warmer {
             _ => {}
         }
 
-        // The repetitions of a failed warm-up do not count, or one corrupt snapshot would stop a deploy.
+        // The repetitions of a failed warm-up do not count, or one corrupt snapshot would stop a deploy. The
+        // pool keeps a replica unready if all of them fail.
         // The warm-up for which a worker waits may not have begun yet.
         let is_under_way = matches!(self.state, State::Queued { .. } | State::Running(_));
         let is_loading = (is_under_way || self.waiting_term.is_some()) && !self.has_failed;
@@ -410,6 +418,9 @@ impl Warmer {
 
     /// Spawns a warm-up on the workers' runtime. A warm-up for a proposal needs no `permit`.
     fn start(&mut self, span: PendingSpan, permit: Option<OwnedSemaphorePermit>) {
+        if let Some(pool) = &self.pool {
+            pool.on_warm_up_begun();
+        }
         self.run_id += 1;
         let run_id = self.run_id;
         let mailbox = self.mailbox.clone();
@@ -467,6 +478,7 @@ impl Warmer {
         self.timeouts = 0;
         self.queries = None;
         self.set_may_hang(false);
+        self.give_proof();
         let unused_output = match self.waiting_term.take() {
             Some(term) => term.output_tx.send(output).err(),
             None => Some(output),
@@ -478,6 +490,9 @@ impl Warmer {
     /// starts cold. After a timeout, its term's queries go on.
     fn on_failure(&mut self, run: Run, why: &Arc<str>) {
         run.span.end("unfit", Some(&Failure::new("unfit", why)));
+        if let Some(pool) = &self.pool {
+            pool.on_warm_up_failed(&self.name);
+        }
         self.waiting_term = None;
         if run.started_at.elapsed() >= self.time_limit() {
             self.timeouts += 1;

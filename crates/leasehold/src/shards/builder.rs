@@ -460,6 +460,8 @@ impl<K: Clone + Send + Sync + 'static> ShardsBuilder<K> {
     ///   leaves the others time to replace the results that they have lost. With `pause_after_crashes`, it
     ///   does so only for a shard that it will lead. If such a group has no more shards than members, make
     ///   the deploy wait for the time of one warm-up, as with Kubernetes' `minReadySeconds`.
+    /// * A new member whose warm-ups have all failed also tries shards that it does not stand by for, even with
+    ///   `pause_after_crashes`, until one succeeds.
     /// * When a group starts for the first time, a member may be ready before it is the standby of any shard.
     /// * If a member crashes during a deploy, or several stop at once, a shard can be left without a warm
     ///   standby. A shutdown as long as three warm-ups covers the orderly cases.

@@ -75,6 +75,8 @@ pub(super) const START_DELAY: Duration = Duration::from_millis(300);
 pub(super) const NEXT_MEMBER_WITHIN: Duration = Duration::from_secs(1);
 /// How often the group reconciles while shards are vacant or have yet to move.
 const TICK: Duration = Duration::from_millis(250);
+/// How often a new replica whose warm-ups fail tries another shard.
+const NEXT_COPY_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The state that the actor publishes to its [`Shards`](super::Shards) handle.
 #[derive(Debug, Default)]
@@ -172,6 +174,8 @@ pub(super) struct Group {
     members_changed: Arc<Notify>,
     /// When the standbys are updated next.
     standbys_at: Option<Instant>,
+    /// When a new replica next checks whether it needs another shard to load.
+    next_copy_at: Option<Instant>,
     /// The timer of the next reconciliation.
     alarm: Alarm<Instant>,
     /// The members whose reachability this replica checks; `None` unless the group is a service.
@@ -251,6 +255,7 @@ impl Actor for GroupActor {
         Ok(Box::new(Group {
             me: me.clone(),
             standbys_at: Some(settings.first_claims_at),
+            next_copy_at: None,
             invitations: Invitations::new(settings.node.store_handle().capabilities().wake_up),
             ring: settings.health.witnesses().map(Witnesses::ring),
             change_log: ChangeLog::new(settings.names.group.clone(), settings.node.replica().clone()),
@@ -736,6 +741,7 @@ impl Group {
         if with_standbys {
             self.update_first_copy(now);
         }
+        self.seek_proof(now);
         self.start_missing_elections(eligibility, with_standbys, now);
         if with_standbys && let Some(pool) = &self.settings.warm_up_pool {
             self.allot_warm_copies(eligibility, pool.time_limit, now);
@@ -754,6 +760,27 @@ impl Group {
         if self.view.has_first_copy() {
             self.standbys_at.get_or_insert(now + TICK);
         }
+    }
+
+    /// Sees to it that a new replica which is ready only after a successful warm-up has one to run.
+    fn seek_proof(&mut self, now: Instant) {
+        let Some(pool) = &self.settings.warm_up_pool else { return };
+        if FirstWarmUps::of(Some(pool)).have_ended() {
+            return;
+        }
+        let mut next_copy_at = self.next_copy_at.unwrap_or(now);
+        if next_copy_at <= now {
+            next_copy_at = now + NEXT_COPY_INTERVAL;
+            if self.settings.weight == 0 || self.view.shards.is_empty() {
+                pool.waive_proof();
+            } else if let Some(failures) = pool.failures_without_proof() {
+                let crashes = self.crash_history.as_ref().map_or(0, CrashHistory::crashes);
+                self.view.choose_next_copy(&failures, crashes, now);
+                self.standbys_at = Some(now);
+            }
+        }
+        self.next_copy_at = Some(next_copy_at);
+        self.reconcile_at(next_copy_at);
     }
 
     fn start_missing_elections(&mut self, eligibility: Eligibility, with_standbys: bool, now: Instant) {

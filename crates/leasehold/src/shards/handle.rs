@@ -92,12 +92,17 @@ impl<K> Shards<K> {
     /// Waits until this replica has warmed up since it joined. A deploy should wait for this before it stops
     /// the next replica. The endpoint `/readyz` of `leasehold-otel` does so.
     ///
-    /// The future resolves once the replica knows which shards it stands by for, and none of its warm-ups is
-    /// queued or running. A warm-up that has failed counts as ended, so this does not promise that all
-    /// results exist.
+    /// The future resolves once both of these hold, or the replica has left the group:
     ///
-    /// It resolves after 10 minutes at the latest, or after [`move_within`](super::ShardsBuilder::move_within)
-    /// if that is longer. Without [`keep_warm`](super::ShardsBuilder::keep_warm), it resolves at once.
+    /// * The replica knows which shards it stands by for, and the first warm-up of each has succeeded or failed.
+    /// * One warm-up has succeeded, or one worker has started, unless the replica has nothing to load.
+    ///
+    /// The second is enough after 10 minutes, or after [`move_within`](super::ShardsBuilder::move_within) if
+    /// that is longer, but it has no time limit itself. So a release that cannot load stops its deploy. A
+    /// replica whose warm-ups fail tries another shard every 5 s, so that one corrupt shard does not.
+    ///
+    /// Without [`keep_warm`](super::ShardsBuilder::keep_warm), the future resolves at once, because the replica
+    /// loads nothing until a holder asks it to take over.
     pub fn warmed_up(&self) -> impl Future<Output = ()> + Send + use<K> {
         self.first_warm_ups.clone().wait()
     }

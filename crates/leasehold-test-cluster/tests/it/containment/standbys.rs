@@ -105,3 +105,20 @@ fn no_shard_waits_beside_a_copy_in_a_deploy_with_faults_and_loads_that_hang() {
         Ok(())
     });
 }
+
+#[test]
+#[ignore = "takes long"]
+fn a_new_replica_is_ready_only_if_it_can_load_some_shard() {
+    run(seeds(4), async |cluster| {
+        let release = Release { pauses: choose(cluster, &[false, true, true]), ..release(cluster) };
+        let tenants = Tenants::start(cluster, 3, choose(cluster, &[2, 8, 3, 2, 8]), release).await;
+        let broken = choose(cluster, &[WarmUp::Fails, WarmUp::Panics, WarmUp::Fails, WarmUp::Hangs]);
+        tenants.add(cluster, 1, Release { warm_up: broken, ..release }).await;
+        sleep(2 * MINUTE).await;
+        assert!(!tenants.is_ready("r4") && tenants.unread().is_empty(), "{broken:?}");
+
+        tenants.add(cluster, 1, Release { warm_up: WarmUp::FailsFor(0), ..release }).await;
+        tenants.until_ready("r5", MINUTE).await;
+        Ok(())
+    });
+}

@@ -198,6 +198,10 @@ impl Tenants {
         within(limit, "this replica stays unready", check).await;
     }
 
+    pub(super) fn is_ready(&self, replica: &str) -> bool {
+        !self.state().unready.contains(replica)
+    }
+
     /// A tenant without a load counts as 1.
     pub(super) fn highest_load(&self) -> f64 {
         let state = self.state();

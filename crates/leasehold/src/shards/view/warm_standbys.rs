@@ -10,12 +10,12 @@
 
 use super::{Shard, View};
 use crate::{
-    election::StandbyMode,
+    election::{FailedWarmUps, StandbyMode},
     presence::Share,
     shards::assignment::{Member, score},
 };
 use leasehold_core::ReplicaId;
-use std::{collections::BTreeMap, time::Duration};
+use std::{cmp::Reverse, collections::BTreeMap, time::Duration};
 use tokio::time::Instant;
 
 /// A member keeps at most this many [extra](View::is_extra_copy) copies for each shard of its fair share.
@@ -61,6 +61,28 @@ impl View {
         self.first_copy = best.map(|shard| shard.hash);
     }
 
+    /// Gives a new replica that has loaded nothing another shard to try, because its own may be corrupt, or
+    /// may have got another standby. The choice stays the same until that shard fails, and then goes on to the
+    /// one that has failed longest ago. `crashes` is as for [`standby_mode`](Self::standby_mode).
+    pub(in crate::shards) fn choose_next_copy(
+        &mut self,
+        failures: &FailedWarmUps,
+        crashes: usize,
+        now: Instant,
+    ) {
+        let me = Some(&self.me);
+        let Some(taker) = self.taker() else { return };
+        let loadable = self
+            .shards
+            .iter()
+            .filter(|(_, shard)| !shard.is_vacant() && !self.is_suspended(shard, crashes, now));
+        let best = loadable.max_by_key(|(name, shard)| {
+            let is_own = shard.standby.as_ref() == me;
+            (Reverse(failures.get(*name)), is_own, shard.target.as_ref() == me, score(shard.hash, taker.hash))
+        });
+        self.first_copy = best.map(|(_, shard)| shard.hash);
+    }
+
     pub(in crate::shards) const fn has_first_copy(&self) -> bool {
         self.first_copy.is_some()
     }
@@ -102,18 +124,18 @@ impl View {
         if shard.standby.as_ref() != me && !is_former_holder && self.first_copy != Some(shard.hash) {
             return StandbyMode::Off;
         }
+        if self.is_suspended(shard, crashes, now) { StandbyMode::Suspended } else { StandbyMode::Warm }
+    }
 
+    /// Returns whether a warm-up for this shard might crash the process.
+    fn is_suspended(&self, shard: &Shard, crashes: usize, now: Instant) -> bool {
         let losses = &shard.standby_losses;
         let kills_standbys = losses.early_losses >= MAX_EARLY_LOSSES
             && losses.last_loss_at.is_some_and(|at| now < at + WARM_UP_SUSPENSION);
         let may_have_strike = self.suspects.as_ref().is_some_and(|snapshot| snapshot.may_have_strike(shard));
         // This process cannot know which shards its crashed predecessors were loading, so it loads none.
         let is_crash_looping = self.suspects.is_some() && crashes >= MAX_EARLY_LOSSES as usize;
-        if kills_standbys || is_crash_looping || may_have_strike {
-            StandbyMode::Suspended
-        } else {
-            StandbyMode::Warm
-        }
+        kills_standbys || is_crash_looping || may_have_strike
     }
 
     /// Returns whether a copy of this shard is extra, that is, the plan does not assign the shard to this

@@ -263,15 +263,47 @@ async fn a_candidate_acquires_although_each_grant_takes_over_half_a_ttl() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_replica_whose_warm_up_fails_has_warmed_up_and_stays_so() {
+async fn a_replica_has_warmed_up_after_its_first_success_and_stays_so() {
     let stage = Stage::new();
-    let _vacate = leader(&stage).await;
-    let takes = |number| (number > 1).then_some(HANGS);
-    let standby = Standby::join(candidate(&stage, "a", takes).await, Form::Future).await;
-    for _ in 0..3 {
+    let vacate = leader(&stage).await;
+    let takes = |number| (number == 2).then_some(10 * SECOND);
+    let mut standby = Standby::join(candidate(&stage, "a", takes).await, Form::Future).await;
+    sleep(5 * SECOND).await;
+    assert!(!standby.election.has_warmed_up());
+    standby.election.warmed_up().await;
+    vacate.await;
+    assert_eq!(standby.next_start().await.1, Some(2));
+
+    // The warm-ups for its next term fail.
+    stage.force("l").await;
+    for _ in 0..5 {
         assert!(standby.election.has_warmed_up());
         sleep(5 * SECOND).await;
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_replica_whose_warm_ups_fail_has_warmed_up_once_its_worker_starts() {
+    for form in FORMS {
+        let stage = Stage::new();
+        let vacate = leader(&stage).await;
+        let mut standby = Standby::join(candidate(&stage, "a", |_| None).await, form).await;
+        sleep(30 * SECOND).await;
+        assert!(!standby.election.has_warmed_up());
+        vacate.await;
+        assert_eq!(standby.next_start().await.1, None);
+        tokio::time::timeout(SECOND, standby.election.warmed_up()).await.unwrap();
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_wait_for_a_warm_up_that_fails_ends_with_the_election() {
+    let stage = Stage::new();
+    let _vacate = leader(&stage).await;
+    let standby = Standby::join(candidate(&stage, "a", |_| None).await, Form::Future).await;
+    let warmed_up = standby.election.warmed_up();
+    let _ = standby.election.stop(SECOND).await;
+    tokio::time::timeout(SECOND, warmed_up).await.unwrap();
 }
 
 #[tokio::test(start_paused = true)]

@@ -9,13 +9,14 @@ use feeds::{Feeds, Release, Totals};
 use futures_util::future::join_all;
 use leasehold_testkit::Fault;
 use std::time::Duration;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 const GROUP: Release = Release {
     shards: Some(12),
     keeps_warm: true,
     pauses: false,
     load: Some(Duration::from_secs(20)),
+    fails: |_| false,
     source_capacity: usize::MAX,
     move_within: Duration::from_secs(45),
 };
@@ -356,12 +357,85 @@ async fn a_new_replica_is_ready_when_its_copies_are_loaded() {
     }
 }
 
+/// Replaces three replicas as [`deploy`] does, but gives up once a new one has been unready for `deadline`.
+/// Returns how many were replaced.
+async fn roll_out(feeds: &mut Feeds, prefix: &str, release: Release, deadline: Duration) -> usize {
+    for step in 0..3 {
+        let id = format!("{prefix}{step}");
+        feeds.add(&id, release).await;
+        if timeout(deadline, feeds.until_ready(&id)).await.is_err() {
+            return step;
+        }
+        feeds.stop(&format!("r{step}"), PRE_STOP, STOP_WITHIN).await.unwrap();
+    }
+    3
+}
+
+async fn check_stopped_rollout(old: Release, new: Release, deadline: Duration) -> Feeds {
+    let mut feeds = Feeds::start(3, old).await;
+    assert_eq!(roll_out(&mut feeds, "n", new, deadline).await, 0, "{new:?}");
+    assert_eq!(feeds.served_by("n0"), 0);
+    assert!(feeds.take_totals().await.unserved < SECOND);
+    feeds
+}
+
 #[tokio::test(start_paused = true)]
 #[ignore = "takes long"]
-async fn a_replica_whose_loads_hang_is_ready_after_ten_minutes() {
-    for release in [ELECTION, GROUP] {
-        let mut feeds = Feeds::start(1, release).await;
-        feeds.add("hung", Release { load: None, ..release }).await;
-        assert_eq!(feeds.until_ready("hung").await.as_secs_f64().round() as u64, 600);
+async fn a_release_whose_warm_ups_fail_stops_its_rollout_until_the_mend() {
+    for release in [ELECTION, GROUP, Release { shards: Some(1), ..GROUP }] {
+        let feeds =
+            check_stopped_rollout(release, Release { fails: |_| true, ..release }, 150 * SECOND).await;
+        feeds.mend();
+        timeout(300 * SECOND, feeds.until_ready("n0")).await.unwrap();
     }
+}
+
+#[tokio::test(start_paused = true)]
+#[ignore = "takes long"]
+async fn a_release_whose_loads_fail_or_hang_is_not_ready_after_the_time_limit() {
+    for release in [ELECTION, GROUP] {
+        for new in [Release { load: None, ..release }, Release { fails: |_| true, ..release }] {
+            check_stopped_rollout(release, new, 700 * SECOND).await;
+        }
+    }
+}
+
+/// With two shards, some newcomers stand by only for the corrupt one.
+#[tokio::test(start_paused = true)]
+#[ignore = "takes long"]
+async fn one_corrupt_shard_does_not_stop_a_rollout() {
+    let corruptions: [fn(u32) -> bool; 2] = [|shard| shard == 0, |shard| shard == 1];
+    for (shards, pauses) in [(12, false), (2, false), (2, true)] {
+        for fails in corruptions {
+            for prefix in ["m", "n", "o"] {
+                let release = Release { shards: Some(shards), pauses, fails, ..GROUP };
+                let mut feeds = Feeds::start(3, release).await;
+                assert_eq!(
+                    roll_out(&mut feeds, prefix, release, 90 * SECOND).await,
+                    3,
+                    "{prefix}: {release:?}"
+                );
+            }
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_lone_replica_whose_warm_ups_fail_is_ready_by_its_term() {
+    for release in [ELECTION, GROUP] {
+        let release = Release { fails: |_| true, ..release };
+        let mut feeds = Feeds::start(1, release).await;
+        assert_eq!(feeds.until_ready("r0").await, Duration::ZERO);
+        feeds.stop("r0", Duration::ZERO, STOP_WITHIN).await.unwrap();
+        feeds.add("restarted", release).await;
+        timeout(30 * SECOND, feeds.until_ready("restarted")).await.unwrap();
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_replica_that_no_longer_has_anything_to_load_is_ready() {
+    let mut feeds = check_stopped_rollout(GROUP, Release { fails: |_| true, ..GROUP }, 10 * SECOND).await;
+    feeds.drain("n0");
+    timeout(10 * SECOND, feeds.until_ready("n0")).await.unwrap();
+    feeds.stop("n0", Duration::ZERO, STOP_WITHIN).await.unwrap();
 }

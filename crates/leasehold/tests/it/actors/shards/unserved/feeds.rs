@@ -32,6 +32,8 @@ pub(super) struct Release {
     pub(super) pauses: bool,
     /// With `None`, each load hangs.
     pub(super) load: Option<Duration>,
+    /// Whether the warm-up of a shard fails, until the source is mended. A worker's own load still works.
+    pub(super) fails: fn(u32) -> bool,
     /// How many loads the source serves at full speed.
     pub(super) source_capacity: usize,
     pub(super) move_within: Duration,
@@ -65,6 +67,7 @@ struct Record {
     /// When the last outage is over.
     store_works_at: Option<Instant>,
     longest_needless_wait: Duration,
+    is_mended: bool,
 }
 
 #[derive(Debug, Default)]
@@ -157,6 +160,17 @@ impl Feeds {
         begun.elapsed()
     }
 
+    /// Lets all warm-ups succeed from now on.
+    pub(super) fn mend(&self) {
+        self.record.lock().unwrap().is_mended = true;
+    }
+
+    pub(super) fn drain(&self, id: &str) {
+        if let Handle::Group(group) = &self.replicas[id].handle {
+            group.set_weight(0);
+        }
+    }
+
     /// Shuts a replica down after `pause`, as a `preStop` hook does. The result is the task of the stop.
     pub(super) fn stop(
         &mut self,
@@ -243,6 +257,9 @@ async fn load(record: &SharedRecord, release: Release) {
 }
 
 async fn warm_up(record: SharedRecord, release: Release, shard: u32) -> Result<State, BoxError> {
+    if (release.fails)(shard) && !record.lock().unwrap().is_mended {
+        return Err("the snapshot cannot be read".into());
+    }
     load(&record, release).await;
     let state = Arc::new(shard);
     record.lock().unwrap().copies.push(Arc::downgrade(&state));
