@@ -28,10 +28,10 @@ fn until_five_in_a_row(store: &Store, file: &str) {
     });
 }
 
-/// The broken host has no jitter, and so goes first like one whose clock is ahead.
+/// The broken host has hardly any jitter, and so goes first like one whose clock is ahead.
 fn the_other_host_takes_over(promise: &str) {
     let store = Store::new();
-    let _broken = host(&store, "a", promise, "0s");
+    let _broken = host(&store, "a", promise, "1ms");
     eventually("it has failed", || store.path("a.ran").exists());
     mend(&store, "b");
     let _healthy = host(&store, "b", promise, "100ms");
@@ -51,7 +51,7 @@ fn a_host_whose_command_fails_leaves_the_slots_and_their_retries_to_another() {
 #[test]
 fn hosts_that_all_fail_try_each_slot_and_the_first_that_is_mended_takes_over() {
     let store = Store::new();
-    let _hosts = [("a", "0s"), ("b", "50ms")]
+    let _hosts = [("a", "1ms"), ("b", "50ms")]
         .map(|(name, jitter)| host(&store, name, "--promise at-most-once", jitter));
     eventually("both have failed", || store.path("a.ran").exists() && store.path("b.ran").exists());
     until_five_in_a_row(&store, "tried");
