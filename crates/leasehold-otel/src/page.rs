@@ -19,10 +19,7 @@ use prometheus::{Encoder, Registry, TEXT_FORMAT, TextEncoder};
 use std::{
     fmt::Write,
     net::{SocketAddr, TcpListener},
-    sync::{
-        Arc, Mutex,
-        atomic::Ordering,
-    },
+    sync::{Arc, Mutex, atomic::Ordering},
 };
 use tokio::runtime::Handle;
 

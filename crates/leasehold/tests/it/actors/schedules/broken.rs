@@ -253,10 +253,10 @@ async fn the_wait_costs_no_slot_of_a_job_that_takes_nearly_its_interval() {
     }
 }
 
-/// The second attempt ends about a second before the next slot.
+/// The second attempt ends half a second before the next slot.
 #[tokio::test(start_paused = true)]
 async fn the_wait_costs_no_slot_of_a_lone_host_that_retries() {
-    let setup = Setup { hosts: 1, interval: 10 * SECOND, takes: 3_950 * MS, ..THREE };
+    let setup = Setup { hosts: 1, interval: 15 * SECOND, takes: 6_500 * MS, ..THREE };
     let fleet = Fleet::start(AtLeastOnce::attempts(2), |_| (), setup, 1).await;
     assert!(fleet.pass(20).await.tried.len() >= 20);
 }
