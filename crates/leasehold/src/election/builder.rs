@@ -9,7 +9,7 @@ use crate::{
     client::admission::Lane,
     departure::{Departure, Successors},
     error::{ConfigError, StartError},
-    health::FurtherSuccessors,
+    health::{FurtherSuccessors, WeakHealth},
     lease_options::{LeaseOptions, lease_option_setters},
     node::Node,
     observe::standing::Standings,
@@ -244,7 +244,8 @@ impl ElectionBuilder {
     /// * A warm-up times out after 10 minutes. Each timeout doubles the limit for the next attempt.
     ///
     /// # Deploys
-    /// Stop an old replica only when the new one has [warmed up](Election::warmed_up).
+    /// Stop an old replica only when the new one has [warmed up](Election::warmed_up). A replica whose
+    /// warm-ups all fail or hang does not warm up unless it leads.
     ///
     /// # If the lease becomes vacant before this replica is warm
     /// Whatever its priority, this replica waits before it requests the lease, so that a warm candidate can
@@ -462,6 +463,7 @@ impl ElectionBuilder {
         };
 
         let first_warm_ups = FirstWarmUps::of(warm_up_pool.as_ref());
+        let weak_health = WeakHealth::of(&health);
         let args = ElectionArgs {
             ctx,
             options,
@@ -491,6 +493,7 @@ impl ElectionBuilder {
             position: position_rx,
             leader: leader_rx,
             first_warm_ups,
+            health: weak_health,
         };
         let mut election =
             Election::new(&self.node, name, actor.clone(), observations, max_teardown_time, last_end);

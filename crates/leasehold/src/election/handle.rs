@@ -4,6 +4,7 @@ use super::{ElectionMsg, FirstWarmUps, Leader, SuccessionMsg};
 use crate::{
     departure::{Departure, Successors},
     handoff::{HandOffError, Handover, Progress, Requester},
+    health::WeakHealth,
     node::Node,
     observe::{event::WorkerOutcome, standing::Standings},
     stop_plan::{DEFAULT_STOP_TIMEOUT, StopPlan},
@@ -95,6 +96,7 @@ pub(super) struct Observations {
     pub(super) position: watch::Receiver<Position>,
     pub(super) leader: watch::Receiver<Option<Leader>>,
     pub(super) first_warm_ups: FirstWarmUps,
+    pub(super) health: WeakHealth,
 }
 
 impl Election {
@@ -125,6 +127,10 @@ impl Election {
 
     pub(crate) const fn actor(&self) -> &ActorRef<ElectionMsg> {
         &self.actor
+    }
+
+    pub(crate) fn health(&self) -> WeakHealth {
+        self.observations.health.clone()
     }
 
     /// The name of the lease.
@@ -194,9 +200,12 @@ impl Election {
     /// Waits until this replica has warmed up since it started the election. A deploy should wait for this
     /// before it stops the next replica. The endpoint `/readyz` of `leasehold-otel` does so.
     ///
-    /// The future resolves when the first warm-up has succeeded or failed, when the first term needs none, or
-    /// when the election has ended. It resolves after 10 minutes at the latest, and at once without
-    /// [`keep_warm`](crate::ElectionBuilder::keep_warm). So it does not promise that a result exists.
+    /// The future resolves when a warm-up has succeeded, when this replica's worker has started, or when the
+    /// election has ended. It has no time limit: while another replica leads and all warm-ups fail or hang, it
+    /// stays pending, which stops the deploy of a release that cannot load.
+    ///
+    /// Without [`keep_warm`](crate::ElectionBuilder::keep_warm), it resolves at once, because the replica loads
+    /// nothing until a leader asks it to take over.
     ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")]

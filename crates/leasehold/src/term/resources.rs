@@ -58,7 +58,8 @@ impl Term {
     /// A replica that has been unable to use the resource for 7 s is unfit, and an election or a group hands
     /// its work to a fit one. With the adapters of `leasehold-fence`, that includes a refused login, a missing
     /// right and a read-only session, but no error of your own statements. Under a
-    /// [`LeaderGuard`](crate::LeaderGuard), the work moves only when you then drop the guard.
+    /// [`LeaderGuard`](crate::LeaderGuard), the work moves only when you then drop the guard. The resources of
+    /// a job with [`led_by`](crate::schedule::ScheduleBuilder::led_by) count for its election.
     ///
     /// A fault of all replicas moves nothing if it begins for them within about 5 s, and ends within about
     /// 10 s. But a replica watches only the first 64 names, and only from its first term on. So such a fault
