@@ -9,6 +9,7 @@ pub(crate) mod calls;
 pub(crate) mod floors;
 pub(crate) mod handle;
 pub(crate) mod messenger;
+mod outage;
 pub(crate) mod pauses;
 pub(crate) mod store_client;
 pub(crate) mod watcher;

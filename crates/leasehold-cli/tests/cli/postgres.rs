@@ -32,6 +32,20 @@ fn an_empty_database_can_be_laid_out() {
     ];
 }
 
+/// The last renewals are shorter than the pool's pause before it reconnects.
+#[test]
+#[ignore = "needs PostgreSQL"]
+fn real_deadline_a_stopped_server_is_not_called_slow() {
+    let mut server = migrated(Postgres::new());
+    let command = on(&server.url(), &["run", "job", "--ttl=9s", "--", "sh", "-c", "echo up; exec sleep 100"]);
+    let mut running = Running::until(command, "up");
+    block_on(server.stop());
+    assert_eq!(running.code(), 76);
+    let said = running.stderr();
+    let last_warning = said.lines().rfind(|line| line.contains("not renewed"));
+    assert!(last_warning.is_some_and(|line| line.contains("cannot be reached")), "{said}");
+}
+
 fn a_verb_that_reads_creates_the_schema_only_if_the_address_asks(database: &impl Fn(&str) -> String) {
     for (name, line, expected) in
         [("status", "status", 0), ("list", "schedule list", 0), ("history", "schedule history job", 64)]

@@ -16,6 +16,9 @@
 //! The *end of trust* is the local deadline until which the holder may rely on the lease. The lease is in
 //! *jeopardy* from a failed renewal to the next successful one. If only the grace period is left before the
 //! end of trust, the worker gets a *last call*, a request to stop.
+//!
+//! Attempts get less time as the end of trust comes closer, so the last ones time out even at a store that
+//! refuses connections. A timeout is therefore the cause of a jeopardy only while no other error is known.
 
 use crate::{
     Moment, NotHolder, StoreError, StoreErrorKind, Timing, Verb,
@@ -108,7 +111,7 @@ pub struct Tenure {
     /// Whether a recheck is pending. A renewal that was sent earlier does not answer it, so another one
     /// follows at once.
     needs_recheck: bool,
-    /// Why the last renewal failed. `None` unless the lease is in jeopardy.
+    /// Why renewals fail. `None` unless the lease is in jeopardy.
     jeopardy: Option<JeopardyCause>,
     last_call_made: bool,
     /// The lease is renewed only if the worker's last heartbeat is at most this old.
@@ -272,8 +275,12 @@ impl Tenure {
             Answer::Failed(error) if is_current => {
                 self.on_failure(now, JeopardyCause::Store(error), actions);
             }
-            // The attempt was already counted as a failure when it timed out.
-            Answer::Failed(_) => {}
+            // The attempt was already counted as a failure when it timed out, but its error may say why.
+            Answer::Failed(error) => {
+                if self.jeopardy.as_ref().is_some_and(is_timeout) {
+                    self.set_jeopardy(JeopardyCause::Store(error), actions);
+                }
+            }
         }
     }
 
@@ -291,8 +298,7 @@ impl Tenure {
         actions.push(Action::Announce(Standing::Held { until: self.trusted_until }));
     }
 
-    /// Schedules a retry, and puts the lease in jeopardy. Consecutive failures of one kind are announced
-    /// once.
+    /// Schedules a retry, and puts the lease in jeopardy.
     fn on_failure(&mut self, now: Moment, cause: JeopardyCause, actions: &mut Vec<Action>) {
         // Wait at most a third of the remaining trust, so that more attempts fit. The minimum prevents a hot
         // loop.
@@ -300,7 +306,14 @@ impl Tenure {
         let remaining_trust = self.trusted_until.since(now);
         let delay = self.backoff.next_delay().min(remaining_trust / 3).max(retry_floor);
         self.next_attempt = now.after(delay);
+        self.set_jeopardy(cause, actions);
+    }
 
+    /// Records why renewals fail. Consecutive failures of one kind are announced once.
+    fn set_jeopardy(&mut self, cause: JeopardyCause, actions: &mut Vec<Action>) {
+        if is_timeout(&cause) && matches!(self.jeopardy, Some(JeopardyCause::Store(_))) {
+            return;
+        }
         let is_announced = self.jeopardy.as_ref().is_some_and(|previous| same_kind(previous, &cause));
         self.jeopardy = Some(cause.clone());
         if !is_announced {
@@ -385,6 +398,10 @@ impl Tenure {
         actions.push(Action::Announce(Standing::Lost { cause: cause.clone() }));
         actions.push(Action::End(cause));
     }
+}
+
+const fn is_timeout(cause: &JeopardyCause) -> bool {
+    matches!(cause, JeopardyCause::Store(error) if matches!(error.kind(), StoreErrorKind::TimedOut(_)))
 }
 
 /// Returns whether two failures are of the same kind. Their details are ignored, or each timeout would be

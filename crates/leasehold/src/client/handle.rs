@@ -5,6 +5,7 @@
 
 use super::{
     admission::{Admission, Class, Permit},
+    outage::Outage,
     pauses::{Pauses, Recovery},
 };
 use crate::observe::{incidents::Incidents, lasting_failures::LastingFailures};
@@ -46,6 +47,7 @@ pub struct StoreHandle {
     /// handle.
     incidents: Arc<Incidents>,
     lasting_failures: Arc<LastingFailures>,
+    outage: Arc<Outage>,
 }
 
 impl StoreHandle {
@@ -60,6 +62,7 @@ impl StoreHandle {
             recovery: Arc::default(),
             incidents: Arc::default(),
             lasting_failures: Arc::default(),
+            outage: Arc::default(),
         }
     }
 
@@ -117,6 +120,8 @@ impl StoreHandle {
     /// Signals that the store has answered, which cuts this node's [`pauses`](Self::pauses) short.
     pub(super) fn on_answer(&self) {
         self.admission.on_answer();
+        self.outage.on_answer();
+        self.incidents.on_store_answer();
         self.recovery.answered.notify_waiters();
     }
 
@@ -201,7 +206,7 @@ impl StoreHandle {
         result: Result<T, StoreError>,
     ) -> Result<T, StoreError> {
         self.lasting_failures.record(verb, lease, result.as_ref().err());
-        result.inspect(|_| self.on_answer())
+        result.inspect(|_| self.on_answer()).inspect_err(|error| self.outage.on_error(error))
     }
 
     /// Waits for the permit of a request that has `within` for both. Returns it with the time that is left.
@@ -272,7 +277,26 @@ impl StoreHandle {
         let error = StoreError::new(StoreErrorKind::TimedOut(after), verb, self.address());
         match slow_lookup(self.address()) {
             Some(lookup) => error.because(lookup),
-            None => error,
+            None => self.explain_timeout(error),
+        }
+    }
+
+    /// Returns `timeout`, unless other requests have just found the store unreachable. Then it says that.
+    pub(crate) fn explain_timeout(&self, timeout: StoreError) -> StoreError {
+        self.outage.explain(&timeout).unwrap_or(timeout)
+    }
+
+    fn end_acquire(&self, permit: Permit, answer: Option<&Acquire>) {
+        match answer {
+            Some(Acquire::Refused(error) | Acquire::Unknown(error)) => {
+                self.outage.on_error(error);
+                permit.fail(error);
+            }
+            Some(answer @ (Acquire::Granted(_) | Acquire::Held(_))) => {
+                self.outage.on_answer();
+                permit.succeed(matches!(answer, Acquire::Granted(_)));
+            }
+            None => permit.succeed(false),
         }
     }
 
@@ -294,7 +318,7 @@ impl StoreHandle {
         let call =
             self.call_at_once(Verb::Acquire, Some(&request.name), within, || self.store.acquire(request));
         let answer = call.await.unwrap_or_else(acquire_failed);
-        end_acquire(permit, Some(&answer));
+        self.end_acquire(permit, Some(&answer));
         if is_success(&answer) {
             self.on_answer();
         }
@@ -315,7 +339,7 @@ impl StoreHandle {
         let call =
             self.call_at_once(Verb::Acquire, Some(&request.name), within, || self.store.acquire_new(request));
         let answer = call.await.unwrap_or_else(|error| Some(acquire_failed(error)));
-        end_acquire(permit, answer.as_ref());
+        self.end_acquire(permit, answer.as_ref());
         answer
     }
 
@@ -331,7 +355,7 @@ impl StoreHandle {
         let call =
             self.call_at_once(Verb::Acquire, Some(&request.name), within, || self.store.share(request, mode));
         let answer = call.await.unwrap_or_else(acquire_failed);
-        end_acquire(permit, Some(&answer));
+        self.end_acquire(permit, Some(&answer));
         answer
     }
 
@@ -380,6 +404,8 @@ impl StoreHandle {
         };
         if answers.iter().any(|answer| matches!(answer, Renew::Renewed { .. })) {
             self.on_answer();
+        } else if let Some(Renew::Refused(error) | Renew::Unknown(error)) = answers.first() {
+            self.outage.on_error(error);
         }
         let unanswered = renewals.iter().skip(answers.len());
         answers
@@ -513,14 +539,6 @@ fn on(error: StoreError, lease: Option<&LeaseName>) -> StoreError {
     match lease {
         Some(lease) => error.on(lease),
         None => error,
-    }
-}
-
-fn end_acquire(permit: Permit, answer: Option<&Acquire>) {
-    match answer {
-        Some(Acquire::Refused(error) | Acquire::Unknown(error)) => permit.fail(error),
-        Some(Acquire::Granted(_)) => permit.succeed(true),
-        Some(Acquire::Held(_)) | None => permit.succeed(false),
     }
 }
 

@@ -221,7 +221,8 @@ fn not_admitted(hold: &PendingHold) -> Defeat {
     let ctx = hold.node.context();
     let kind = StoreErrorKind::TimedOut(ctx.now().since(hold.options.begun));
     let error = StoreError::new(kind, Verb::Acquire, ctx.store.address());
-    let error = error.on(&hold.choice.name).with_unknown(false).because(NotAdmitted);
+    let error =
+        ctx.store.explain_timeout(error.on(&hold.choice.name).with_unknown(false).because(NotAdmitted));
     if hold.demand.is_try() {
         Defeat::Store(error)
     } else {

@@ -3,7 +3,8 @@
 //! A *group* is a set of leases, its *shards*, with a common name prefix. Within a group, a warning is
 //! identified by its message and by its cause with ids and numbers removed. The first occurrence is logged,
 //! and starts a task that logs the number of repetitions once per [`PERIOD`]. After a period without any, the
-//! warning is forgotten.
+//! warning is forgotten. The counts are also logged when the store answers after an outage, because a minute
+//! later they would read like a second one.
 //!
 //! This module also warns when an election takes a lease over after a crash or a store outage. Those warnings
 //! are limited to one per period for each crashed replica, and one for outages. Other warnings about a lease
@@ -22,12 +23,15 @@ use std::{
     collections::BTreeMap,
     fmt::Display,
     hash::{DefaultHasher, Hash, Hasher},
-    sync::{Arc, Mutex, Weak},
+    sync::{
+        Arc, Mutex, Weak,
+        atomic::{AtomicBool, Ordering},
+    },
     time::Duration,
 };
 use tokio::{
     runtime::Handle,
-    time::{Instant, sleep},
+    time::{Instant, sleep, sleep_until},
 };
 use tracing::warn;
 
@@ -36,6 +40,10 @@ const TARGET: &str = "leasehold::incident";
 /// How long repetitions are counted before their number is logged. A crash or an outage is also logged at
 /// most once in this time.
 const PERIOD: Duration = Duration::from_mins(1);
+/// How long after an outage the counts are logged. Retries that fail in this time still belong to it.
+const AFTER_OUTAGE: Duration = Duration::from_secs(2);
+/// The least time between two such summaries, so that a store that fails now and then does not flood the log.
+const MIN_OUTAGE_GAP: Duration = Duration::from_secs(15);
 /// How many causes of one warning a group counts separately. The limit is needed because an error that
 /// contains a key can be a new cause for each key.
 const MAX_CAUSES: usize = 32;
@@ -70,6 +78,8 @@ pub struct Incidents {
     /// The last failed request for any lease. It is kept per node, because a campaign that begins after an
     /// outage has not seen the outage itself.
     store_failure: Mutex<Option<(Instant, StoreError)>>,
+    /// Whether a request has failed since the store last answered.
+    is_store_failing: AtomicBool,
     /// When a takeover after a store outage was last logged.
     outage_logged_at: Mutex<Option<Instant>>,
 }
@@ -78,17 +88,26 @@ impl Incidents {
     /// Registers a group, whose shards are the leases with this `prefix`. They share their warnings until the
     /// returned value is dropped.
     pub(crate) fn add_group(&self, group: LeaseName, prefix: String) -> Arc<Repetitions> {
-        let repetitions = Arc::new(Repetitions { group, prefix, counts: Mutex::default() });
+        let repetitions = Arc::new(Repetitions {
+            group,
+            prefix,
+            counts: Mutex::default(),
+            outage_summary: Mutex::default(),
+        });
         let mut groups = lock(&self.groups);
         groups.retain(|registered| registered.strong_count() > 0);
         groups.push(Arc::downgrade(&repetitions));
         repetitions
     }
 
+    /// Returns the groups for use outside of the lock: a reference may be the last one, and dropping a group
+    /// logs.
+    fn groups(&self) -> Vec<Arc<Repetitions>> {
+        lock(&self.groups).iter().filter_map(Weak::upgrade).collect()
+    }
+
     fn group_of(&self, lease: &str) -> Option<Arc<Repetitions>> {
-        // Search outside of the lock: an upgraded reference may be the last one, and dropping a group logs.
-        let groups: Vec<_> = lock(&self.groups).iter().filter_map(Weak::upgrade).collect();
-        groups.into_iter().find(|group| lease.starts_with(&group.prefix))
+        self.groups().into_iter().find(|group| lease.starts_with(&group.prefix))
     }
 
     pub(crate) fn is_shard(&self, lease: &LeaseName) -> bool {
@@ -107,6 +126,19 @@ impl Incidents {
     /// Remembers a failed request, so that a later takeover can be attributed to the outage.
     pub(crate) fn on_store_failure(&self, error: &StoreError) {
         *lock(&self.store_failure) = Some((Instant::now(), error.clone()));
+        self.is_store_failing.store(true, Ordering::Relaxed);
+    }
+
+    /// Has the counts logged soon, if this answer ends an outage.
+    pub(crate) fn on_store_answer(&self) {
+        // Every answer comes here, so read before writing.
+        if self.is_store_failing.load(Ordering::Relaxed)
+            && self.is_store_failing.swap(false, Ordering::Relaxed)
+        {
+            for group in self.groups() {
+                group.schedule_outage_summary();
+            }
+        }
     }
 
     /// Returns the store failure that may have made the previous term expire.
@@ -175,6 +207,16 @@ pub(crate) struct Repetitions {
     prefix: String,
     /// The counts, by message and cause. The maps are ordered, so that a simulation's log is deterministic.
     counts: Mutex<BTreeMap<&'static str, BTreeMap<Cause, Count>>>,
+    outage_summary: Mutex<OutageSummary>,
+}
+
+/// The summary that follows an outage of the store.
+#[derive(Debug, Default)]
+struct OutageSummary {
+    /// When the last one was logged.
+    logged_at: Option<Instant>,
+    /// Logs the next one.
+    task: Option<AbortOnDrop>,
 }
 
 /// The key under which the occurrences of one warning are counted.
@@ -254,6 +296,36 @@ impl Repetitions {
         }
     }
 
+    /// Logs all counts after [`AFTER_OUTAGE`]. A further call in that time postpones them.
+    fn schedule_outage_summary(self: &Arc<Self>) {
+        let Ok(runtime) = Handle::try_current() else { return };
+        let mut summary = lock(&self.outage_summary);
+        let soon = Instant::now() + AFTER_OUTAGE;
+        let at = summary.logged_at.map_or(soon, |logged_at| soon.max(logged_at + MIN_OUTAGE_GAP));
+        let repetitions = Arc::downgrade(self);
+        let task = spawn_on(&runtime, async move {
+            sleep_until(at).await;
+            if let Some(repetitions) = repetitions.upgrade() {
+                lock(&repetitions.outage_summary).logged_at = Some(at);
+                repetitions.log_all();
+            }
+        });
+        summary.task = Some(task.into());
+    }
+
+    /// Logs the repetitions that no line has counted yet.
+    fn log_all(&self) {
+        let mut lines = Vec::new();
+        for (message, causes) in &mut *lock(&self.counts) {
+            for count in causes.values_mut().filter(|count| count.unlogged > 0) {
+                lines.push((*message, count.latest.clone(), std::mem::take(&mut count.unlogged)));
+            }
+        }
+        for (message, latest, count) in lines {
+            self.log(message, &latest, count);
+        }
+    }
+
     fn log(&self, message: &str, latest: &Occurrence, count: u64) {
         let Occurrence { excerpt, lease } = latest;
         catch_subscriber_panic(|| {
@@ -276,12 +348,7 @@ async fn log_each_period(repetitions: Weak<Repetitions>, message: &'static str, 
 
 impl Drop for Repetitions {
     fn drop(&mut self) {
-        let counts = std::mem::take(&mut *lock(&self.counts));
-        for (message, causes) in counts {
-            for count in causes.values().filter(|count| count.unlogged > 0) {
-                self.log(message, &count.latest, count.unlogged);
-            }
-        }
+        self.log_all();
     }
 }
 

@@ -108,6 +108,41 @@ async fn an_outage_of_the_store_warns_once_for_all_shards_and_then_counts() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn the_counts_of_an_outage_are_logged_when_it_ends_and_not_later() {
+    let fleet = Fleet::of(1, 64).await;
+    let (lines, _captured) = Lines::capture();
+    fleet.replicas["r0"].faults.everything(&DOWN);
+    sleep(2 * TTL).await;
+    fleet.replicas["r0"].faults.heal();
+    sleep(10 * SECOND).await;
+    assert_eq!(sum(&lines.with("repeated: lost"), "count="), 63);
+    let summaries = lines.with("repeated: ");
+    sleep(2 * COUNTED).await;
+    assert_eq!(lines.with("repeated: "), summaries);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_store_that_has_refused_connections_is_not_called_slow_when_later_requests_time_out() {
+    let stage = Stage::new();
+    let (node, faults, _) = stage.apart("a").await;
+    let _leader = leader_on(&node).await;
+    let (lines, _captured) = Lines::capture();
+    faults.everything(&DOWN);
+    sleep(TTL * 2 / 3).await;
+    faults.heal();
+    faults.everything(&Fault::Hang);
+    let error = node.store_handle().inspect(&"l".try_into().unwrap()).await.unwrap_err();
+    assert!(error.to_string().contains("cannot be reached"), "{error}");
+    sleep(TTL / 3).await;
+    assert_eq!(lines.with(": lost lease=l ").len(), 1);
+    let warnings = lines.with("not renewed");
+    assert!(
+        !warnings.is_empty() && warnings.iter().all(|line| line.contains("cannot be reached")),
+        "{warnings:#?}"
+    );
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_new_code_is_news_and_a_count_quotes_the_latest_failure() {
     let fleet = Fleet::of(1, 2).await;
     let instruments = leasehold::extension::Instruments::of(&fleet.replicas["r0"].node);
