@@ -71,6 +71,8 @@ pub use grant::{Grant, GrantWriter, Permit, PermitError};
 pub use machines::campaign::{Defeat, Obstacle};
 pub use memory::MemoryStore;
 pub use message::{Inbox, Message};
+#[doc(hidden)]
+pub use model::failure::WorkFailure;
 pub use name::{LeaseName, NameError, ReplicaId, ResourceName};
 pub use name_set::NameSet;
 pub use note::{EncodeError, Note, NoteFault, NoteTooLarge, UnreadableNote};

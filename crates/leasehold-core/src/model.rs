@@ -1,6 +1,7 @@
 //! Names, fencing tokens and the other value types that describe a lease.
 
 pub mod claim;
+pub(crate) mod failure;
 pub mod fence;
 pub mod name;
 pub mod name_set;

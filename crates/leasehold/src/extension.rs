@@ -74,6 +74,11 @@ pub fn set_end_reason(term: &Term, by: &str, reason: &str) {
     }
 }
 
+/// Like [`Term::work_ended`] for work that has failed, with the error for the span and the store.
+pub fn work_failed(term: &Term, error: &str) {
+    term.work.fail(error);
+}
+
 /// Returns whether the term belongs to an election.
 #[must_use]
 pub fn is_elected(term: &Term) -> bool {

@@ -7,7 +7,7 @@
 use super::{Holder, Lease, Owner};
 use crate::{
     Acquire, AcquireRequest, Claim, Ended, Fence, Force, Granted, Held, Predecessor, Release, ReleaseOptions,
-    Renew, ReplicaId, StoreErrorKind, TraceContext, WorkEnd,
+    Renew, ReplicaId, StoreErrorKind, TraceContext, WorkEnd, WorkFailure,
     driver::{Attachment, Liveness},
     fenced::MAX_JUMP,
 };
@@ -158,7 +158,8 @@ impl Lease {
             if options.successor.is_some() { Predecessor::HandedOff } else { Predecessor::Released };
         // A term that did no work passes on its predecessor's outcome, and the note that it inherited.
         let work = if options.unused { self.predecessor.work_to_pass_on() } else { options.work };
-        let mut next = self.after_term(options.trace.clone(), work, to_predecessor);
+        let trace = options.trace.clone().with_failure(self.failure_after(options));
+        let mut next = self.after_term(trace, work, to_predecessor);
 
         let attachment = match &options.note {
             Some(note) => {
@@ -178,6 +179,22 @@ impl Lease {
             ttl = Some(*window);
         }
         self.write_decision(next, ttl, attachment, Release::Released)
+    }
+
+    /// Returns the failure to store with a release, unless the outcome of the work says all that is known.
+    fn failure_after(&self, options: &ReleaseOptions) -> Option<WorkFailure> {
+        let earlier = self.predecessor.failure();
+        let failure = if options.unused {
+            earlier?
+        } else if options.work == WorkEnd::Failed {
+            WorkFailure {
+                in_a_row: earlier.map_or(1, |earlier| earlier.in_a_row.saturating_add(1)),
+                error: options.trace.failure().and_then(|failure| failure.error.clone()),
+            }
+        } else {
+            return None;
+        };
+        (failure != WorkFailure::UNEXPLAINED).then_some(failure)
     }
 
     /// Decides a release and the next acquire request as one change. Returns `None` if either fails, if they
@@ -279,7 +296,8 @@ impl Lease {
         to_predecessor: impl FnOnce(Ended) -> Predecessor,
     ) -> Self {
         let (Some(holder), Some(fence)) = (self.holder(), self.fence) else { return self.clone() };
-        let trace = if trace.is_none() { holder.trace.clone() } else { trace };
+        let trace =
+            if trace.is_none() { holder.trace.clone().with_failure(trace.failure().cloned()) } else { trace };
         Self {
             format: self.format.clone(),
             fence: Some(fence),

@@ -3,7 +3,7 @@
 use super::{Decision, Lease, Next};
 use crate::{
     Acquire, AcquireRequest, AttemptId, EndReason, Fence, LeaseName, Note, Release, ReleaseOptions,
-    ReplicaId, TraceContext, WorkEnd,
+    ReplicaId, TraceContext, WorkEnd, WorkFailure,
     driver::{Attachment, Liveness},
 };
 use std::time::Duration;
@@ -106,4 +106,58 @@ fn unused_terms_do_not_hide_that_an_earlier_holder_may_still_run() {
 
     let used = ReleaseOptions { work: WorkEnd::Unknown, ..ReleaseOptions::default() };
     assert!(after_term(&after_term(&lease, &used), &unused).predecessor.has_stopped());
+}
+
+const TRACEPARENT: &str = "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01";
+
+fn failed(error: &str) -> ReleaseOptions {
+    let trace = TraceContext::parse(TRACEPARENT).with_failure(Some(WorkFailure::new(error)));
+    ReleaseOptions { work: WorkEnd::Failed, trace, ..ReleaseOptions::default() }
+}
+
+#[test]
+fn failures_are_counted_and_quoted_until_a_term_ends_otherwise() {
+    let twice = after_term(&after_term(&Lease::default(), &failed("first")), &failed("a;error=\"b\""));
+    let expected = Some(WorkFailure { in_a_row: 2, error: Some("a;error=\"b\"".into()) });
+    assert_eq!(twice.predecessor.failure(), expected);
+    assert_eq!(twice.predecessor.ended().unwrap().trace.traceparent(), Some(TRACEPARENT));
+
+    let unused = ReleaseOptions { unused: true, ..ReleaseOptions::default() };
+    assert_eq!(after_term(&twice, &unused).predecessor.failure(), expected);
+    let silent = ReleaseOptions { work: WorkEnd::Failed, ..ReleaseOptions::default() };
+    assert_eq!(
+        after_term(&twice, &silent).predecessor.failure(),
+        Some(WorkFailure { in_a_row: 3, error: None })
+    );
+    let finished = after_term(&twice, &ReleaseOptions { work: WorkEnd::Finished, ..failed("stale") });
+    assert!(!finished.to_text().contains("error"), "{}", finished.to_text());
+
+    // A request may continue the trace of the failed term.
+    let trace = twice.predecessor.ended().unwrap().trace.clone();
+    let (held, _) =
+        expect_write(twice.acquire(Liveness::Expired, None, &AcquireRequest { trace, ..request("d") }));
+    assert_eq!(held.lease.predecessor.failure(), expected);
+    assert!(!held.lease.settled(Liveness::Expired).to_text().contains("error"));
+}
+
+#[test]
+fn a_failure_adds_no_field_because_the_first_release_refuses_unknown_ones() {
+    let lease = after_term(&Lease::default(), &failed("no such table"));
+    let stored: serde_json::Value = serde_json::from_str(&lease.to_text()).unwrap();
+    let trace = format!("{TRACEPARENT};failures=1;error=no such table");
+    let expected = serde_json::json!({ "fence": 1, "replica": "c", "work": "failed", "trace": trace });
+    assert_eq!(stored["predecessor"]["released"], expected);
+
+    let damaged = Lease::from_text(&lease.to_text().replace("failures=1", "failures=-1")).unwrap();
+    assert_eq!(damaged.predecessor.failure(), Some(WorkFailure::UNEXPLAINED));
+}
+
+#[test]
+fn a_stored_error_is_one_short_line_without_passwords() {
+    let stored = |error: &str| WorkFailure::new(error).error.unwrap();
+    assert_eq!(&*stored("a\0b\n\x1b[2J\n"), "a b  [2J");
+    assert_eq!(*stored(&"🦀".repeat(1000)), "🦀".repeat(99) + "…");
+    let cut_in_password = format!("{} postgres://me:hunter2hunter2@db/shop", "x".repeat(375));
+    assert!(!stored(&cut_in_password).contains("hunter"));
+    assert_eq!(WorkFailure::new(" \n").error, None);
 }

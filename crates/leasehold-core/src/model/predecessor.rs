@@ -4,6 +4,7 @@
 #[doc(hidden)]
 #[deprecated = "a name of version 0.0.1; see docs/upgrading.md"]
 pub use self::EndReason as Fate;
+use super::failure::WorkFailure;
 use crate::{Fence, ReplicaId, TraceContext};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
@@ -24,6 +25,9 @@ pub struct Ended {
 
 /// The serialized form of [`Ended`]. Earlier releases refuse a value of `work` that they do not know, but skip a
 /// field. So [`WorkEnd::Unconfirmed`] is stored as `unknown` with a flag.
+///
+/// Release 0.1.0 refuses unknown fields too, and any work can fail. So a failure is appended to `trace`, which
+/// every release ignores if it is no `traceparent`, and drops when the next term ends.
 #[derive(Serialize, Deserialize)]
 #[serde(rename = "Ended", expecting = "struct Ended")]
 struct StoredEnded {
@@ -33,18 +37,27 @@ struct StoredEnded {
     work: WorkEnd,
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     unconfirmed: bool,
-    #[serde(default, skip_serializing_if = "TraceContext::is_none")]
-    trace: TraceContext,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    trace: Option<String>,
 }
 
 impl From<Ended> for StoredEnded {
     fn from(Ended { fence, replica, work, trace }: Ended) -> Self {
+        let trace = match trace.failure() {
+            Some(failure) => {
+                Some(format!("{};{}", trace.traceparent().unwrap_or_default(), failure.to_text()))
+            }
+            None => trace.into(),
+        };
         Self { fence, replica, work, unconfirmed: work == WorkEnd::Unconfirmed, trace }
     }
 }
 
 impl From<StoredEnded> for Ended {
     fn from(StoredEnded { fence, replica, work, unconfirmed, trace }: StoredEnded) -> Self {
+        let trace = trace.unwrap_or_default();
+        let (parent, failure) = trace.split_once(';').unwrap_or((&trace, ""));
+        let trace = TraceContext::parse(parent).with_failure(WorkFailure::from_text(failure));
         Self { fence, replica, work: if unconfirmed { WorkEnd::Unconfirmed } else { work }, trace }
     }
 }
@@ -60,6 +73,10 @@ pub enum WorkEnd {
     #[default]
     Finished,
     /// The work returned an error, or panicked.
+    ///
+    /// The first 400 bytes of the error are stored with the lease until the next term that works has ended,
+    /// and `leasehold status` and the console show them. Everyone who can read the store can read that text.
+    /// Passwords in addresses are masked, but keep other secrets and personal data out of your errors.
     Failed,
     /// The work was aborted: it did not stop in time, or its caller stopped waiting for it.
     Killed,
@@ -204,6 +221,14 @@ impl Predecessor {
             Some(ended) => ended.work,
             None => WorkEnd::Finished,
         }
+    }
+
+    /// Returns why and how often the work has failed, if [`work`](Self::work) is [`WorkEnd::Failed`].
+    #[doc(hidden)]
+    #[must_use]
+    pub fn failure(&self) -> Option<WorkFailure> {
+        let ended = self.ended().filter(|ended| ended.work == WorkEnd::Failed)?;
+        Some(ended.trace.failure().cloned().unwrap_or(WorkFailure::UNEXPLAINED))
     }
 
     /// Returns `true` if the previous holder confirmed that its work had ended, or if the store knows of no

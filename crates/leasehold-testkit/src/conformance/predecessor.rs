@@ -10,7 +10,7 @@ use super::{acquire::trace, subject::Subject};
 use crate::fixtures::{lease, replica, won};
 use leasehold_core::{
     AcquireRequest, Claim, EndReason, Ended, Force, LeaseState, Note, Predecessor, Release, ReleaseOptions,
-    StoreErrorKind, TraceContext, WorkEnd,
+    StoreErrorKind, TraceContext, WorkEnd, WorkFailure,
 };
 
 /// The longest reason that a forced release accepts.
@@ -130,6 +130,19 @@ pub(super) async fn rule_06_notes_of_every_size_arrive_as_they_were_given(s: Sub
         assert!(next.inherited == Some(note), "a note of {size} bytes became {:?}", next.inherited);
         claim = next.claim;
     }
+
+    // The largest note also fits beside the longest error, whose characters all need escaping.
+    let note = Note::new(claim.fence, vec![0xA5; s.store.capabilities().max_note]).ok();
+    let failure = Some(WorkFailure::new(&"\"\\".repeat(1000)));
+    let trace = trace(2).with_failure(failure.clone());
+    s.part(
+        &claim,
+        &ReleaseOptions { note: note.clone(), work: WorkEnd::Failed, trace, ..Default::default() },
+    )
+    .await;
+    let next = won(s.other.acquire(&s.request("feed", "b")).await);
+    assert!(next.inherited == note, "the note beside an error became {:?}", next.inherited);
+    assert_eq!(next.predecessor.failure(), failure);
 }
 
 /// A term whose work never began has not read its note, and passes it on (I9). That happens if its process is

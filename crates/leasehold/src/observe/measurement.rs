@@ -412,6 +412,13 @@ pub enum Measurement<'a> {
         /// The difference from the previous limit.
         change: i64,
     },
+    /// The worker of an election or a shard has failed, and has thereby ended its term. A worker that fails
+    /// after the loss of its lease does not count.
+    #[non_exhaustive]
+    WorkerFailure {
+        /// The lease.
+        lease: &'a LeaseName,
+    },
 }
 
 // These auto traits are part of the released API, but are not inferred, because an `Obstacle` can contain a

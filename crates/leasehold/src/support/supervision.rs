@@ -1,8 +1,9 @@
 //! Helpers that tell from ractor's events and join handles how an actor ended.
 
 use crate::observe::event::WorkerOutcome;
+use leasehold_core::causes;
 use ractor::{ActorCell, ActorId, SpawnErr, SupervisionEvent};
-use std::sync::Arc;
+use std::{error::Error, sync::Arc};
 use tokio::task::JoinHandle;
 
 /// Resolves when the actor's `pre_start` has returned. The inner handle resolves when the actor has ended.
@@ -33,10 +34,17 @@ pub(crate) fn outcome_of(event: SupervisionEvent) -> Option<(ActorCell, WorkerOu
         }
         SupervisionEvent::ActorTerminated(child, ..) => Some((child, WorkerOutcome::Finished)),
         SupervisionEvent::ActorFailed(child, error) => {
-            Some((child, WorkerOutcome::Failed(error.to_string().into())))
+            Some((child, WorkerOutcome::Failed(error_text(&*error).into())))
         }
         _ => None,
     }
+}
+
+/// Returns the message of a user's error, followed by those of its sources, which name the first cause.
+pub(crate) fn error_text(error: &(dyn Error + 'static)) -> String {
+    let message = error.to_string();
+    let sources = causes(&message, error);
+    message + &sources
 }
 
 /// Returns whether `reason` is one that ractor gives for a killed or cancelled actor. A supervision event
@@ -61,7 +69,7 @@ pub(crate) async fn join_actor(start_task: StartTask) -> Option<Arc<str>> {
 /// every failure.
 pub(crate) fn start_failure(error: &SpawnErr) -> Arc<str> {
     match error {
-        SpawnErr::StartupFailed(cause) => cause.to_string().into(),
+        SpawnErr::StartupFailed(cause) => error_text(&**cause).into(),
         error => error.to_string().into(),
     }
 }

@@ -4,7 +4,10 @@
 //! work.
 
 use super::forest::Role;
-use crate::{observe::telemetry::actor_label, support::supervision::is_kill};
+use crate::{
+    observe::telemetry::actor_label,
+    support::supervision::{error_text, is_kill},
+};
 use ractor::{ActorCell, SupervisionEvent};
 
 /// The end of a linked child that may indicate a failure.
@@ -43,12 +46,25 @@ impl ChildEnd {
         stop_requested_at_event: bool,
     ) -> Option<Self> {
         let cause = match event {
-            SupervisionEvent::ActorFailed(_, error) => Cause::Failed(error.to_string()),
+            SupervisionEvent::ActorFailed(_, error) => Cause::Failed(error_text(&**error)),
             SupervisionEvent::ActorTerminated(_, _, None) => Cause::Unexplained,
             SupervisionEvent::ActorTerminated(_, _, Some(reason)) if is_kill(reason) => Cause::Killed,
             _ => return None,
         };
         Some(Self { child: event.actor_cell()?.clone(), cause, had_children, stop_requested_at_event })
+    }
+
+    /// Returns the child's error, if it has failed.
+    pub(super) fn error(&self) -> Option<&str> {
+        match &self.cause {
+            Cause::Failed(error) => Some(error),
+            Cause::Killed | Cause::Unexplained => None,
+        }
+    }
+
+    /// Describes the child's failure, if it has failed.
+    pub(super) fn failure(&self) -> Option<String> {
+        Some(describe_failure(&actor_label(&self.child), self.error()?))
     }
 
     pub(super) const fn is_unexplained(&self) -> bool {
@@ -78,7 +94,7 @@ impl ChildEnd {
         let failure =
             |how| ParentEnd::Failed(format!("it was not asked to stop, but its linked child {child} {how}"));
         match self.cause {
-            Cause::Failed(error) => ParentEnd::Failed(format!("a linked child failed: {child}: {error}")),
+            Cause::Failed(error) => ParentEnd::Failed(describe_failure(&child, &error)),
             Cause::Killed if is_unexpected_stop => failure("was killed"),
             Cause::Killed => ParentEnd::Killed,
             Cause::Unexplained if is_unexpected_stop => {
@@ -88,4 +104,8 @@ impl ChildEnd {
             Cause::Unexplained => ParentEnd::Finished,
         }
     }
+}
+
+fn describe_failure(child: &str, error: &str) -> String {
+    format!("a linked child failed: {child}: {error}")
 }

@@ -8,6 +8,10 @@
 //! To learn whether a child's end has stopped the actor, the wrapper remembers that end and sends the actor a
 //! *probe*, an event that arrives only if the actor keeps running. The probe clears the remembered end. If
 //! `post_stop` still finds one, it is taken as the cause of the stop.
+//!
+//! A child's failure often makes its parent fail too, with an error that only says that the child is gone. The
+//! wrapper then reports the child's failure first. A handler that calls the child fails before the child's
+//! event is received, so its failure is deferred until a probe shows that no such event waits.
 
 use super::{
     child_end::{ChildEnd, ParentEnd},
@@ -18,12 +22,13 @@ use super::{
 };
 use crate::{
     observe::{event::WorkerOutcome, spans::Origin},
-    support::reply::Callback,
+    support::{reply::Callback, supervision::error_text},
 };
 use futures_util::FutureExt;
 use leasehold_core::sync::lock;
 use ractor::{Actor, ActorCell, ActorProcessingErr, ActorRef, ActorRuntime, ActorStatus, SupervisionEvent};
 use std::{
+    any::Any,
     future::poll_fn,
     panic::AssertUnwindSafe,
     pin::{Pin, pin},
@@ -54,6 +59,8 @@ pub(crate) struct Supervised<A> {
     /// The end of a child that the actor has just handled. Cleared once a probe shows that the actor keeps
     /// running.
     last_child_end: Mutex<Option<ChildEnd>>,
+    /// The failure of a handler, while the supervision events that may explain it are received.
+    deferred_failure: Mutex<Option<HookFailure>>,
     on_failure: Option<Callback<Arc<str>>>,
     /// Set if the actor is the worker.
     work: Option<Arc<dyn EndRecord>>,
@@ -69,6 +76,7 @@ impl<A> Supervised<A> {
             origin: origin.clone(),
             elected_worker,
             last_child_end: Mutex::new(None),
+            deferred_failure: Mutex::new(None),
             on_failure: None,
             work: None,
         }
@@ -109,25 +117,27 @@ impl<A> Supervised<A> {
     }
 
     /// Remembers the end of a child as the possible cause of a stop. A draining actor may see several
-    /// children end, so an unexplained end replaces only one that counts as normal.
-    fn remember_cause(&self, cause: ChildEnd) {
+    /// children end, so an unexplained end replaces only one that counts as normal, and nothing replaces a
+    /// failure once the actor `is_draining`.
+    fn remember_cause(&self, cause: ChildEnd, is_draining: bool) {
         let mut stored_cause = lock(&self.last_child_end);
+        if is_draining && stored_cause.as_ref().and_then(ChildEnd::error).is_some() {
+            return;
+        }
         if stored_cause.as_ref().is_none_or(ChildEnd::is_orderly) || !cause.is_unexplained() {
             *stored_cause = Some(cause);
         }
     }
 
-    /// Records the failure of a hook. `outcome` is the text for the actor's outcome, and `report` the text
-    /// for the `on_failure` callback.
-    fn record_failure(&self, outcome: Arc<str>, report: Arc<str>) {
-        self.root.on_end(WorkerOutcome::Failed(outcome));
-        if let Some(on_failure) = &self.on_failure {
-            on_failure.call(report);
+    /// Runs a hook in the context of the term, and catches its panic.
+    async fn run_hook<F: Future<Output = HookResult>>(
+        &self,
+        hook: impl FnOnce() -> F,
+    ) -> Result<(), HookFailure> {
+        // No further code of the user runs after a failure.
+        if let Some(failure) = self.take_deferred_failure() {
+            return Err(failure);
         }
-    }
-
-    /// Runs a hook in the context of the term, and reports its error or panic.
-    async fn run_hook<F: Future<Output = HookResult>>(&self, hook: impl FnOnce() -> F) -> HookResult {
         let future = pin!(AssertUnwindSafe(async { hook().await }).catch_unwind());
         let hook_guard = self.root.begin_hook();
         let result = ElectedWorker::scope(
@@ -136,14 +146,69 @@ impl<A> Supervised<A> {
         )
         .await;
         hook_guard.finish();
+        result.map_err(HookFailure::Panic)?.map_err(HookFailure::Error)
+    }
 
-        match &result {
-            Ok(Ok(())) => {}
-            Ok(Err(error)) => self.record_failure(error.to_string().into(), error.to_string().into()),
-            // The callback prefixes the report with "an actor of the term failed", to which "it" refers.
-            Err(panic) => self.record_failure(panic_message(&**panic).into(), panic_text("it", &**panic)),
+    /// Reports the failure of a hook, and returns its error or resumes its panic, which ends the actor.
+    fn fail(&self, failure: HookFailure) -> HookResult {
+        let outcome = match &failure {
+            HookFailure::Error(_) => failure.text(),
+            HookFailure::Panic(panic) => panic_message(&**panic).to_owned(),
+        };
+        self.root.on_end(WorkerOutcome::Failed(outcome.into()));
+        if let Some(on_failure) = &self.on_failure {
+            on_failure.call(failure.text().into());
         }
-        result.unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+        match failure {
+            HookFailure::Error(error) => Err(error),
+            HookFailure::Panic(panic) => std::panic::resume_unwind(panic),
+        }
+    }
+
+    /// Like [`Self::fail`], but an actor with children first receives the supervision events that wait for it.
+    fn fail_after_events(&self, me: ActorCell, failure: HookFailure) -> HookResult {
+        // A draining actor gets no probe. If the drain begins just now, the next hook ends the actor.
+        let is_probed =
+            self.root.has_tree() && me.get_status() < ActorStatus::Draining && send_probe(me).is_ok();
+        if !is_probed {
+            return self.fail(failure);
+        }
+        *lock(&self.deferred_failure) = Some(failure);
+        Ok(())
+    }
+
+    fn take_deferred_failure(&self) -> Option<HookFailure> {
+        lock(&self.deferred_failure).take()
+    }
+}
+
+/// The error or the panic of a hook.
+enum HookFailure {
+    Error(ActorProcessingErr),
+    Panic(Box<dyn Any + Send>),
+}
+
+impl HookFailure {
+    /// Describes the failure, in a sentence that has already named the actor.
+    fn text(&self) -> String {
+        match self {
+            Self::Error(error) => error_text(&**error),
+            Self::Panic(panic) => panic_text("it", &**panic).to_string(),
+        }
+    }
+
+    /// Puts the failure that came first in front of this one.
+    fn after(self, first: &str) -> Self {
+        Self::Error(format!("{first}; then its parent failed too: {}", self.text()).into())
+    }
+
+    /// Puts the failure of `child`, if it has failed, in front of this one, unless this one quotes it.
+    fn after_child(self, child: Option<&ChildEnd>) -> Self {
+        let is_quoted = child.and_then(ChildEnd::error).is_some_and(|error| self.text().contains(error));
+        match child.and_then(ChildEnd::failure) {
+            Some(first) if !is_quoted => self.after(&first),
+            _ => self,
+        }
     }
 }
 
@@ -175,39 +240,41 @@ impl<A: Actor> Actor for Supervised<A> {
         // ractor links the actor to its supervisor only after `pre_start`. Record it again, so that an actor
         // with children is unlinked from the lease's renewer, as `Root::record` explains.
         self.root.record();
-        self.start_origin.poll(pin!(self.run_hook(move || self.actor.post_start(me, state)))).await
+        let result =
+            self.start_origin.poll(pin!(self.run_hook(move || self.actor.post_start(me, state)))).await;
+        result.or_else(|failure| self.fail(failure))
     }
 
     async fn post_stop(&self, me: ActorRef<A::Msg>, state: &mut A::State) -> HookResult {
         let cause = lock(&self.last_child_end).take();
         let is_asked_to_stop = self.root.is_asked_to_stop();
         self.root.on_post_stop();
-        self.run_hook(move || async move {
-            self.actor.post_stop(me.clone(), state).await?;
-            match self.stop_outcome(cause, is_asked_to_stop) {
-                ParentEnd::Failed(error) => return Err(error.into()),
-                ParentEnd::Killed => {
-                    // Never return, so that the kill takes effect and ractor reports it instead of a normal
-                    // stop.
-                    me.kill();
-                    std::future::pending::<()>().await;
-                }
-                ParentEnd::Unknown => {
-                    if let Some(work) = &self.work {
-                        work.mark_end_unknown();
-                    }
-                }
-                ParentEnd::Finished => {}
+        let cell = me.get_cell();
+        let result = self.run_hook(move || self.actor.post_stop(me, state)).await;
+        match (self.stop_outcome(cause, is_asked_to_stop), result) {
+            (ParentEnd::Failed(first), Err(failure)) => return self.fail(failure.after(&first)),
+            (ParentEnd::Failed(error), Ok(())) => return self.fail(HookFailure::Error(error.into())),
+            (_, Err(failure)) => return self.fail(failure),
+            (ParentEnd::Killed, Ok(())) => {
+                // Never return, so that the kill takes effect and ractor reports it instead of a normal stop.
+                let _hook_guard = self.root.begin_hook();
+                cell.kill();
+                std::future::pending::<()>().await;
             }
-            Ok(())
-        })
-        .await?;
+            (ParentEnd::Unknown, Ok(())) => {
+                if let Some(work) = &self.work {
+                    work.mark_end_unknown();
+                }
+            }
+            (ParentEnd::Finished, Ok(())) => {}
+        }
         self.root.on_end(WorkerOutcome::Finished);
         Ok(())
     }
 
     async fn handle(&self, me: ActorRef<A::Msg>, message: A::Msg, state: &mut A::State) -> HookResult {
-        self.run_hook(move || self.actor.handle(me, message, state)).await
+        let result = self.run_hook(|| self.actor.handle(me.clone(), message, state)).await;
+        result.or_else(|failure| self.fail_after_events(me.get_cell(), failure))
     }
 
     #[cfg(feature = "cluster")]
@@ -217,7 +284,8 @@ impl<A: Actor> Actor for Supervised<A> {
         message: ractor::message::SerializedMessage,
         state: &mut A::State,
     ) -> HookResult {
-        self.run_hook(move || self.actor.handle_serialized(me, message, state)).await
+        let result = self.run_hook(|| self.actor.handle_serialized(me.clone(), message, state)).await;
+        result.or_else(|failure| self.fail_after_events(me.get_cell(), failure))
     }
 
     async fn handle_supervisor_evt(
@@ -227,6 +295,9 @@ impl<A: Actor> Actor for Supervised<A> {
         state: &mut A::State,
     ) -> HookResult {
         if is_probe(&event) {
+            if let Some(failure) = self.take_deferred_failure() {
+                return self.fail(failure);
+            }
             // A stop would have overtaken the probe, so none is pending. A draining actor keeps its cause,
             // because the probe may have been sent for an earlier child than the one that made it drain.
             if me.get_status() != ActorStatus::Draining {
@@ -246,11 +317,20 @@ impl<A: Actor> Actor for Supervised<A> {
         };
         let cause = ChildEnd::of(&event, had_children, self.root.is_asked_to_stop());
 
+        let has_child_failed = cause.as_ref().and_then(ChildEnd::error).is_some();
+        if !has_child_failed && lock(&self.deferred_failure).is_some() {
+            return Ok(());
+        }
+
         let cell = me.get_cell();
-        self.run_hook(move || self.actor.handle_supervisor_evt(me, event, state)).await?;
+        let was_draining = cell.get_status() == ActorStatus::Draining;
+        if let Err(failure) = self.run_hook(move || self.actor.handle_supervisor_evt(me, event, state)).await
+        {
+            return self.fail(failure.after_child(cause.as_ref()));
+        }
 
         if let Some(cause) = cause {
-            self.remember_cause(cause);
+            self.remember_cause(cause, was_draining);
             send_probe(cell)?;
         }
         Ok(())

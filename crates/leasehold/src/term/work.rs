@@ -18,7 +18,7 @@ use super::{
 use crate::support::reply::Recipient;
 use leasehold_core::{Clock, WorkEnd, sync::lock};
 use std::sync::{
-    Arc, Mutex,
+    Arc, Mutex, OnceLock,
     atomic::{AtomicBool, Ordering},
 };
 use tokio::runtime::Handle;
@@ -36,6 +36,8 @@ pub(crate) struct WorkState {
     has_begun: AtomicBool,
     /// How the work has ended, if its result does not show that.
     end: Mutex<Option<WorkEnd>>,
+    /// Why the work has failed, if its result does not show that.
+    error: OnceLock<Arc<str>>,
 }
 
 impl WorkState {
@@ -51,6 +53,7 @@ impl WorkState {
             leadership: None,
             has_begun: AtomicBool::new(false),
             end: Mutex::default(),
+            error: OnceLock::new(),
         }
     }
 
@@ -91,6 +94,17 @@ impl WorkState {
 
     pub(super) fn set_end(&self, end: WorkEnd) {
         *lock(&self.end) = Some(end);
+    }
+
+    /// Records that the work has failed, although it returns no error. The first `error` is kept.
+    pub(crate) fn fail(&self, error: &str) {
+        self.error.get_or_init(|| error.into());
+        self.set_end(WorkEnd::Failed);
+    }
+
+    /// Returns the error that was passed to [`Self::fail`].
+    pub(crate) fn error(&self) -> Option<&str> {
+        self.error.get().map(|error| &**error)
     }
 
     /// Returns the recorded end, or else [`WorkEnd::Finished`]. Applies only if the work returned without an

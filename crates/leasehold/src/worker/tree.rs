@@ -79,6 +79,11 @@ use tokio::{runtime::Handle, task::JoinHandle};
 /// child, the result can be `Unknown`. A worker that is already stopping gets no events of its children, so a
 /// failure in a child's `post_stop` does not count.
 ///
+/// If the worker fails too, for example because it calls the failed child or waits for it in `post_stop`, the
+/// child's error is reported first, and the worker's follows. The error of a grandchild reaches the worker only
+/// if the child's `handle_supervisor_evt` returns it. The beginning of the error is
+/// [stored](crate::WorkEnd::Failed).
+///
 /// An actor from [`Term::spawn_actor`] or [`Term::spawn_child`] likewise fails, or counts as killed, with its
 /// linked child. In a worker's handler, do not wait for a child, because one stuck child would then stall all
 /// others.

@@ -201,7 +201,12 @@ fn record_late(proposal: &Span, outcome: &str) {
 /// Describes a worker's outcome for a span. `reported` is what the worker passed to `Term::work_ended`, for
 /// example from a child process's exit status. `is_interrupted` says that the term ended with work
 /// unfinished.
-pub(super) fn worker_end(outcome: &WorkerOutcome, reported: WorkEnd, is_interrupted: bool) -> WorkerEnd {
+pub(super) fn worker_end(
+    outcome: &WorkerOutcome,
+    reported: WorkEnd,
+    reported_error: Option<&str>,
+    is_interrupted: bool,
+) -> WorkerEnd {
     const KILLED: &str = "the worker had not stopped when its time was over, and was killed";
     let failed = |name, kind, message: &str| WorkerEnd { name, failure: Some(Failure::new(kind, message)) };
     match (outcome, reported) {
@@ -211,7 +216,9 @@ pub(super) fn worker_end(outcome: &WorkerOutcome, reported: WorkEnd, is_interrup
         (_, WorkEnd::Killed) if is_interrupted => failed("killed", "worker-killed", KILLED),
         // Work that was killed with nothing left unfinished has not failed.
         (_, WorkEnd::Killed) => WorkerEnd { name: "terminated", failure: None },
-        (_, WorkEnd::Failed) => failed("failed", "worker-failed", "the work was reported as failed"),
+        (_, WorkEnd::Failed) => {
+            failed("failed", "worker-failed", reported_error.unwrap_or("the work was reported as failed"))
+        }
         _ if is_interrupted => {
             failed("interrupted", "worker-interrupted", "the worker left calls unanswered")
         }

@@ -35,7 +35,7 @@ use crate::{
 };
 use leasehold_core::{
     Claim, LeaseRecord, LostCause, Moment, Predecessor, Release, ReleaseOptions, ReplicaId, Standing,
-    TraceContext, WorkEnd,
+    TraceContext, WorkEnd, WorkFailure,
     sync::{AbortOnDrop, spawn_on},
     term_end::{Action, Event, Phase, TermEnd},
 };
@@ -714,6 +714,10 @@ impl HeldTerm {
         let outcome = self.worker.outcome.get_or_insert(WorkerOutcome::Killed).clone();
         let work = if outcome == WorkerOutcome::Finished { self.term.work.end() } else { outcome.end() };
         let unused = self.term.claim.is_passed_on() || !self.term.work.has_begun();
+        let failure = match &outcome {
+            WorkerOutcome::Failed(error) | WorkerOutcome::NotStarted(error) => Some(WorkFailure::new(error)),
+            WorkerOutcome::Finished | WorkerOutcome::Killed => self.term.work.error().map(WorkFailure::new),
+        };
 
         if let Some(why) = self.worker.start_failure(&self.term) {
             self.observers.owner.call(TermEvent::NotStarted(why));
@@ -741,7 +745,12 @@ impl HeldTerm {
         let is_excused = !work.is_finished() && self.term.work.leadership().is_some() && is_outranked();
         let work = if is_excused { WorkEnd::Unknown } else { work };
 
-        let options = ReleaseOptions { successor, note, work, unused, trace };
+        // A worker may fail only because it has noticed a loss, which is counted already.
+        if work == WorkEnd::Failed && !unused && self.is_elected() && self.end_cause.is_none() {
+            self.ctx.meters.record(&Measurement::WorkerFailure { lease: &self.claim().name });
+        }
+
+        let options = ReleaseOptions { successor, note, work, unused, trace: trace.with_failure(failure) };
         self.release = Some(ReleaseState { options: options.clone(), answer: None });
         options
     }

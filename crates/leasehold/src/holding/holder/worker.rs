@@ -173,7 +173,7 @@ impl HeldWorker {
     /// Returns the [final outcome](Self::final_outcome) in the form that spans record.
     pub(super) fn traced_outcome(&self, term: &Term) -> WorkerEnd {
         let is_interrupted = term.work.leadership().is_some_and(Leadership::is_interrupted);
-        spans::worker_end(&self.final_outcome(), term.work.end(), is_interrupted)
+        spans::worker_end(&self.final_outcome(), term.work.end(), term.work.error(), is_interrupted)
     }
 
     /// Returns why the joined worker never finished starting, or `None` if it did start.

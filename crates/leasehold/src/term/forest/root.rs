@@ -54,7 +54,8 @@ impl Root {
         self.role != Role::Child
     }
 
-    fn has_tree(&self) -> bool {
+    /// Returns whether the actor has ever been seen with a child.
+    pub(crate) fn has_tree(&self) -> bool {
         self.has_tree.load(Ordering::Relaxed)
     }
 

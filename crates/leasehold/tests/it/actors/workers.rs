@@ -1,5 +1,6 @@
 //! Workers that fail, hang, return at once, never end, or spawn.
 
+mod causes;
 mod children;
 mod linked;
 

@@ -1,0 +1,52 @@
+//! [`WorkFailure`], which tells operators why the work of a term has failed.
+
+use crate::name::masked;
+use std::sync::Arc;
+
+/// How much of an error is stored, in bytes. Escaping can double that for each layer of JSON, and the result
+/// must fit beside the largest note in an object of Kubernetes, and in a notification of PostgreSQL.
+const MAX_ERROR_BYTES: usize = 400;
+
+/// The failure of a term's work, as [`Predecessor::failure`](crate::Predecessor::failure) returns it. It is
+/// for people to read, and no decision depends on it.
+#[doc(hidden)]
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct WorkFailure {
+    /// How many terms in a row have failed, on any replicas. A term of release 0.1.11 or earlier starts the
+    /// count again.
+    pub in_a_row: u32,
+    /// The beginning of the last error. Any client of the store may have written it, so escape it for display.
+    pub error: Option<Arc<str>>,
+}
+
+impl WorkFailure {
+    /// What is known of a failed term that has stored no details.
+    pub(crate) const UNEXPLAINED: Self = Self { in_a_row: 1, error: None };
+
+    /// Keeps the beginning of `error` as one line, without the passwords of addresses.
+    #[must_use]
+    pub fn new(error: &str) -> Self {
+        // Mask first, because a password is not recognized in an address that is cut off.
+        let mut line = masked(error).replace(char::is_control, " ");
+        if line.len() > MAX_ERROR_BYTES {
+            line.truncate(line.floor_char_boundary(MAX_ERROR_BYTES - '…'.len_utf8()));
+            line.push('…');
+        }
+        Self::from_parts(1, line.trim())
+    }
+
+    fn from_parts(in_a_row: u32, error: &str) -> Self {
+        Self { in_a_row, error: if error.is_empty() { None } else { Some(error.into()) } }
+    }
+
+    /// Returns the stored form, such as `failures=3;error=no such table`.
+    pub(crate) fn to_text(&self) -> String {
+        format!("failures={};error={}", self.in_a_row, self.error.as_deref().unwrap_or_default())
+    }
+
+    /// Parses the stored form, and returns `None` for any other text.
+    pub(crate) fn from_text(text: &str) -> Option<Self> {
+        let (in_a_row, error) = text.strip_prefix("failures=")?.split_once(";error=")?;
+        Some(Self::from_parts(in_a_row.parse().ok()?, error))
+    }
+}
