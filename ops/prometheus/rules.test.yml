@@ -279,6 +279,28 @@ tests:
         eval_time: 55m
         exp_samples: [{ labels: '{job="restarted"}', value: 4 }]
 
+  - name: a worker that keeps failing is noticed on whichever replica, and one incident of many shards is not
+    interval: 1m
+    input_series:
+      - { series: 'leasehold_worker_failures_total{job="notify",instance="a",lease="poisoned"}', values: "1+12x6 73x33" }
+      - { series: 'leasehold_worker_failures_total{job="notify",instance="b",lease="poisoned"}', values: "_x6 1+12x14 169x19" }
+      - { series: 'leasehold_worker_failures_total{job="notify",instance="a",lease="once"}', values: "1x5 65 129x33" }
+    promql_expr_test:
+      - expr: count by (lease) (count_over_time(ALERTS{alertstate="firing"}[40m]))
+        eval_time: 40m
+        exp_samples: [{ labels: '{lease="poisoned"}', value: 1 }]
+    alert_rule_test:
+      - { alertname: LeaseholdWorkerKeepsFailing, eval_time: 9m, exp_alerts: [] }
+      - alertname: LeaseholdWorkerKeepsFailing
+        eval_time: 12m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: notify, lease: poisoned }
+            exp_annotations:
+              summary: "A worker of poisoned keeps failing"
+              description: "For 10 minutes, workers of poisoned have failed again and again. `leasehold status` shows the last error."
+              runbook_url: docs/runbook.md#leaseholdworkerkeepsfailing
+      - { alertname: LeaseholdWorkerKeepsFailing, eval_time: 27m, exp_alerts: [] }
+
   - name: a slot was missed, and others were run
     interval: 1m
     input_series:

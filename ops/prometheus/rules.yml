@@ -91,6 +91,17 @@ groups:
             {{- with $causes }}; most often the term before was: {{ . | first | label "cause" }}{{ end }}.
           runbook_url: docs/runbook.md#leaseholdflapping
 
+      - alert: LeaseholdWorkerKeepsFailing
+        expr: sum by (namespace, job, lease) (increase(leasehold_worker_failures_total[5m])) > 0
+        # Longer than the window, so that a single incident does not count, however many shards it hits.
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "A worker of {{ $labels.lease }} keeps failing"
+          description: "For 10 minutes, workers of {{ $labels.lease }} have failed again and again. `leasehold status` shows the last error."
+          runbook_url: docs/runbook.md#leaseholdworkerkeepsfailing
+
       - alert: LeaseholdMarginLow
         expr: min_over_time(replica:leasehold_trust:ratio[5m]) < 0.33
         labels:

@@ -299,7 +299,11 @@ impl CommandRunner {
         } else {
             WorkEnd::Failed
         };
-        term.work_ended(work_end);
+        if work_end == WorkEnd::Failed {
+            leasehold::extension::work_failed(term, &format!("the command ended with {}", end.status));
+        } else {
+            term.work_ended(work_end);
+        }
         // Dying of TERM counts as an orderly end. Only a command that needed KILL marks the term as
         // interrupted.
         if was_stopped && end.status.code() == ChildStatus::Signalled(Signal::KILL.as_raw()).code() {

@@ -59,6 +59,7 @@ pub(crate) struct Catalogue {
     pub(crate) handoff_duration: Histogram<f64>,
     pub(crate) handoff_gap: Histogram<f64>,
     pub(crate) worker_stop_duration: Histogram<f64>,
+    pub(crate) worker_failures: Counter<u64>,
     pub(crate) runtime_lag: Histogram<f64>,
     pub(crate) call_duration: Histogram<f64>,
     pub(crate) cold_standbys: UpDownCounter<i64>,
@@ -147,6 +148,11 @@ impl Catalogue {
             worker_stop_duration: seconds(
                 "leasehold.worker.stop.duration",
                 "From the request to end until the worker had ended.",
+            ),
+            worker_failures: counter(
+                "leasehold.worker.failures",
+                "{failure}",
+                "Terms of elections and shards that ended here because their worker failed.",
             ),
             runtime_lag: seconds("leasehold.runtime.lag", "How late timers fire."),
             call_duration: seconds("leasehold.call.duration", "Calls to an elected actor, at the caller."),

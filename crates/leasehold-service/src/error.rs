@@ -90,8 +90,12 @@ impl CallError {
 #[serde(rename_all = "kebab-case")]
 #[non_exhaustive]
 pub enum Reason {
-    /// The lease is vacant.
-    #[error("no replica holds the lease; check its name, and that a replica serves it")]
+    /// The lease is vacant: no replica serves that name, or its actor has failed and has not started again. The
+    /// actor's error is left out, because callers often pass this text on to their own clients.
+    #[error(
+        "no replica holds the lease; either its actor keeps failing, and `leasehold status` shows why, or no \
+         replica serves this name"
+    )]
     NoLeader,
     /// The leader or its address could not be read from the store.
     #[error("the leader cannot be looked up: {0}")]

@@ -1,6 +1,7 @@
 //! `status`: shows leases with their holders, groups of shards, semaphores and schedules.
 
 mod all;
+pub(super) mod failure;
 pub(super) mod groups;
 pub(super) mod named;
 mod report;
@@ -15,6 +16,7 @@ use crate::{
     exit::Exit,
     session::Session,
 };
+use failure::Failure;
 use jiff::Timestamp;
 use leasehold::{
     Predecessor,
@@ -68,6 +70,9 @@ pub(crate) struct PreviousTerm {
     /// The reason that was given for a forced release.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) reason: Option<String>,
+    /// Set if the term's work has failed. Its `fate` is then `released` or `handed-off`.
+    #[serde(flatten)]
+    pub(crate) failure: Option<Failure>,
 }
 
 /// A replica that waits for a lease or a semaphore.
@@ -113,7 +118,7 @@ impl Row {
             held_for_ms: None,
             crash_witness: false,
             shared: record.claim().and_then(SharerList::of),
-            predecessor: PreviousTerm::of(&record.predecessor),
+            predecessor: PreviousTerm::of(record),
             // Hints are internal entries of the queue, and do not stand for waiting replicas.
             candidates: candidates.iter().filter(|entry| !entry.is_hint()).map(Waiter::of).collect(),
         };
@@ -165,12 +170,18 @@ impl Waiter {
 }
 
 impl PreviousTerm {
-    fn of(predecessor: &Predecessor) -> Self {
+    fn of(record: &LeaseRecord) -> Self {
+        let predecessor = &record.predecessor;
         let (by, reason) = match predecessor {
             Predecessor::Forced { by, reason, .. } => (Some(by.to_string()), Some(reason.to_string())),
             _ => (None, None),
         };
         let replica = predecessor.ended().map(|ended| ended.replica.to_string());
-        Self { past: predecessor.into(), replica, by, reason }
+        Self { past: predecessor.into(), replica, by, reason, failure: Failure::of(record) }
+    }
+
+    /// Returns the word for how the term ended. JSON does not use `failed` as a fate, for compatibility.
+    pub(crate) const fn shown_fate(&self) -> &'static str {
+        if self.failure.is_some() { "failed" } else { self.past.fate }
     }
 }

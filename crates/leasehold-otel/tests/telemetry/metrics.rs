@@ -89,6 +89,7 @@ async fn every_metric_of_the_catalogue_comes_from_a_real_node() {
     let _schedule = schedule.run(|_| async { Ok::<_, leasehold::BoxError>(()) }).await.unwrap();
     let _shards =
         node.shards("feeds", 1).weight(0).balance_by_load(true).lead(|_, _| async {}).await.unwrap();
+    let _failing = node.election("failing").lead(|_| async { Err::<(), _>("planned") }).await.unwrap();
     let _paused = group_with_paused_shard(&node).await;
     let _sharer = tokio::spawn(node.lease("repo").shared().hold(|_| pending::<()>()));
     let _leader = node.lease("index").acquire().await.unwrap();
@@ -127,6 +128,26 @@ async fn every_metric_of_the_catalogue_comes_from_a_real_node() {
     for released in include_str!("metrics.txt").lines() {
         assert!(has_metric(&text, released), "{released} is missing:\n{text}");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn failed_workers_are_counted_by_group_and_those_of_holds_are_not() {
+    let rig = Rig::with_page();
+    let node = rig.node("a").await;
+    let work = |shard: u32, term: leasehold::Term| async move {
+        if shard == 1 && term.fence().get() <= 3 {
+            return Err("bad event");
+        }
+        pending::<()>().await;
+        Ok(())
+    };
+    let _shards = node.shards("g", 2).lead(work).await.unwrap();
+    let _returns = node.election("returns").lead(|_| async {}).await.unwrap();
+    node.lease("lock").hold(|_| async { Err::<(), _>("bad order") }).await.unwrap_err();
+    let text = rig.metrics_after(60 * SECOND).await;
+    let failures = |lease| value(&text, "leasehold_worker_failures_total", &[("lease", lease)]);
+    assert_eq!([failures("g"), failures("returns"), failures("lock")], [Some(3.0), None, None], "{text}");
+    assert!(!text.contains("bad event"), "{text}");
 }
 
 #[tokio::test(start_paused = true)]

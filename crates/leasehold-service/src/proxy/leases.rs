@@ -13,8 +13,8 @@ use leasehold::{
     Fence, Leader, LeaseName, ReplicaId, Subscription,
     shards::{Layout, ShardsError},
     store::{
-        EndReason, LeaseRecord, NameSet, Scope, StoreError, WatchEvent, backoff::Backoff, driver::link,
-        sync::AbortOnDrop,
+        EndReason, LeaseRecord, NameSet, Scope, StoreError, WatchEvent, WorkFailure, backoff::Backoff,
+        driver::link, sync::AbortOnDrop,
     },
 };
 use std::{
@@ -70,6 +70,8 @@ pub(super) struct View {
     pub(super) lost: Option<Fence>,
     /// The last term that has ended, if it was released. Its process may exit soon.
     pub(super) released: Option<Leader>,
+    /// Why the last term that has ended has failed, if it has.
+    failure: Option<WorkFailure>,
 }
 
 impl View {
@@ -92,7 +94,7 @@ impl View {
             Some(ended) if !is_lost => Some(Leader { replica: ended.replica.clone(), fence: ended.fence }),
             _ => None,
         };
-        let updated = Self { leader, lost, released };
+        let updated = Self { leader, lost, released, failure: record.predecessor.failure() };
         let has_changed = updated != *self;
         *self = updated;
         has_changed
@@ -155,10 +157,13 @@ impl Leases {
         if warned_at.is_none_or(|at| at.elapsed() >= REMIND_EVERY) {
             *warned_at = Some(Instant::now());
             drop(warned_at);
+            let failure = self.views.get(lease).and_then(|view| view.borrow().failure.clone());
             tracing::warn!(
                 target: TARGET,
                 %lease,
                 %reason,
+                failed_terms = failure.as_ref().map(|failure| failure.in_a_row),
+                last_error = failure.as_ref().and_then(|failure| failure.error.as_deref()),
                 "no leader has been reached for a while; calls and subscriptions wait for one"
             );
         }

@@ -6,7 +6,10 @@
 //! member that keeps failing is in *quarantine*, and gets almost no shards. Shards that have names instead of
 //! numbers are called *partitions*.
 
-use super::table::{self, none};
+use super::{
+    failure::Failure,
+    table::{self, none},
+};
 use crate::escape;
 use futures_util::future::join_all;
 use leasehold::{
@@ -19,7 +22,7 @@ use leasehold::{
 use serde::Serialize;
 use std::{collections::BTreeMap, fmt, time::Duration};
 
-/// The maximum number of shards listed in a table line, and of paused shards listed for a group.
+/// The maximum number of shards listed in a table line, and of paused or failing shards listed for a group.
 const MAX_LISTED_SHARDS: usize = 16;
 /// The message for a member that lacks `balance_by_load` while others have it.
 pub(crate) const LACKS_SETTING: &str = "lacks balance-by-load, so the group balances by count";
@@ -46,9 +49,20 @@ pub(crate) struct Row {
     /// The vacant shards that are paused because their holders have died.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) paused: Vec<PausedShard>,
+    /// The shards whose last term has failed, unless the next one has lasted. The most failures come first.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) failing: Vec<FailingShard>,
     /// The published loads, if some member balances by load.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) loads: Option<BTreeMap<Shard, Load>>,
+}
+
+/// A shard whose worker has failed. It may be vacant, or in its next term.
+#[derive(Debug, Serialize)]
+pub(crate) struct FailingShard {
+    pub(crate) shard: Shard,
+    #[serde(flatten)]
+    pub(crate) failure: Failure,
 }
 
 /// A shard that is left vacant for a while, because several holders in a row have died.
@@ -221,8 +235,23 @@ impl Group {
             replicas: replicas.collect(),
             vacant,
             paused: Vec::new(),
+            failing: self.failing_shards(records),
             loads: None,
         }
+    }
+
+    fn failing_shards(&self, records: &[LeaseRecord]) -> Vec<FailingShard> {
+        let mut failing = Vec::new();
+        for record in records {
+            if let Some(failure) = Failure::recent(record)
+                && let Some(shard) = self.shard(record)
+            {
+                failing.push(FailingShard { shard, failure });
+            }
+        }
+        failing
+            .sort_by(|a, b| b.failure.failures.cmp(&a.failure.failures).then_with(|| a.shard.cmp(&b.shard)));
+        failing
     }
 
     /// Builds the row, and adds quarantine causes, pauses and loads from the store. These are optional,
@@ -384,11 +413,19 @@ pub(super) fn text(rows: &[Row]) -> String {
     text
 }
 
-/// Returns a sentence for each of the first [`MAX_LISTED_SHARDS`] paused shards, and for each problem of a
-/// member.
+/// Returns a sentence for each of the first [`MAX_LISTED_SHARDS`] failing and paused shards, and for each
+/// problem of a member.
 fn problems(row: &Row) -> Vec<String> {
-    let Row { group, replicas, paused, .. } = row;
+    let Row { group, replicas, paused, failing, .. } = row;
     let mut lines = Vec::new();
+    for FailingShard { shard, failure } in failing.iter().take(MAX_LISTED_SHARDS) {
+        lines.push(format!("shard {shard} of {group} has failed{}", failure.details()));
+    }
+    if failing.len() > MAX_LISTED_SHARDS {
+        let omitted = failing.len() - MAX_LISTED_SHARDS;
+        lines.push(format!("{omitted} more shards of {group} have failed; --json lists all"));
+    }
+
     for pause in paused.iter().take(MAX_LISTED_SHARDS) {
         lines.push(format!(
             "shard {} of {group} is paused {}; see `leasehold resume`",

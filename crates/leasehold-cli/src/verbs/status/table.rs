@@ -1,6 +1,6 @@
 //! Plain-text tables with aligned columns, and the table of leases that `status` prints.
 
-use super::{Row, Waiter};
+use super::{Row, Waiter, failure::Failure};
 use crate::escape;
 use std::time::Duration;
 use unicode_width::UnicodeWidthStr;
@@ -74,13 +74,17 @@ fn align_columns<const N: usize>(
 }
 
 /// Returns the cells of one lease, in the order of [`HEADINGS`]. The column BEFORE shows how the previous
-/// term ended (its `fate`), its fencing token and, after a forced release, who forced it and why.
+/// term ended (its `fate`), its fencing token and, after a forced release, who forced it and why. After a
+/// failure, it shows `failed` and the error.
 fn cells(row: &Row) -> [String; HEADINGS.len()] {
     let previous_term = match (&row.predecessor.past.fence, &row.predecessor.by, &row.predecessor.reason) {
         (Some(fence), Some(by), Some(reason)) => {
             format!("{} {fence} by {by}: {reason}", row.predecessor.past.fate)
         }
-        (Some(fence), ..) => format!("{} {fence}", row.predecessor.past.fate),
+        (Some(fence), ..) => {
+            let details = row.predecessor.failure.as_ref().map(Failure::details).unwrap_or_default();
+            format!("{} {fence}{details}", row.predecessor.shown_fate())
+        }
         (None, ..) => "none".to_owned(),
     };
     let candidates: Vec<_> = row.candidates.iter().map(Waiter::text).collect();

@@ -7,6 +7,7 @@
 use super::{Console, group_search::Progress, html, sources::Problem};
 use crate::verbs::status::{
     Row,
+    failure::Failure,
     groups::{self, Group},
     named, seats,
 };
@@ -63,6 +64,8 @@ pub(super) struct Shard {
     /// The shard's lease, or `None` if it was never held or is damaged.
     pub(super) lease: Option<Row>,
     pub(super) is_damaged: bool,
+    /// Whether its last term has failed, and the next one has not lasted yet.
+    pub(super) is_failing: bool,
     pub(super) load: Option<groups::Load>,
 }
 
@@ -71,8 +74,12 @@ pub(super) struct Shard {
 enum Urgency {
     /// Its last term ended abnormally, for example by a crash or expiry, and it has been vacant since.
     Abandoned,
+    /// It is in use, and its last term has just failed.
+    Failing,
     /// It is held, or reserved for a successor.
     InUse,
+    /// It is vacant after a failure. This is not urgent, because many locks end so.
+    Failed,
     /// It is vacant for any other reason.
     Released,
 }
@@ -80,9 +87,11 @@ enum Urgency {
 impl Urgency {
     fn of(record: &LeaseRecord) -> Self {
         if record.state != LeaseState::Vacant {
-            Self::InUse
+            if Failure::recent(record).is_some() { Self::Failing } else { Self::InUse }
         } else if html::tone(record.predecessor.end_reason().as_str()) == "bad" {
             Self::Abandoned
+        } else if Failure::of(record).is_some() {
+            Self::Failed
         } else {
             Self::Released
         }
@@ -171,7 +180,7 @@ fn is_in_group(record: &LeaseRecord, groups: &BTreeMap<String, Group>, prefix: &
     owners.any(|group| group.is_layout_lease(record) || (group.has(record) && group.name.starts_with(prefix)))
 }
 
-/// Returns the groups that have a vacant shard. A shard that is not in `results` counts as vacant.
+/// Returns the groups that have a vacant or failing shard. A shard that is not in `results` counts as vacant.
 fn groups_with_vacancy<'a>(
     groups: &'a BTreeMap<String, Group>,
     results: &[RecordResult],
@@ -184,7 +193,8 @@ fn groups_with_vacancy<'a>(
     }
     let has_vacancy = |group: &&Group| {
         let records = records_by_group.get(group.name.as_str()).map(Vec::as_slice).unwrap_or_default();
-        !group.row(records, &[]).vacant.is_empty()
+        let row = group.row(records, &[]);
+        !row.vacant.is_empty() || !row.failing.is_empty()
     };
     groups.values().filter(has_vacancy).map(|group| group.name.as_str()).collect()
 }
@@ -260,6 +270,7 @@ impl Grid {
             lease: leases.get(shard).map(|record| Row::of(record, &[])),
             load: row.load_of(shard),
             is_damaged: unreadable.contains(shard),
+            is_failing: leases.get(shard).is_some_and(|record| Failure::recent(record).is_some()),
         });
         Ok(Self { shards: shards.collect(), left_out, row, damaged })
     }

@@ -94,6 +94,74 @@ fn a_group_shows_a_handoff_and_a_crash() {
 }
 
 #[test]
+fn a_failing_shard_shows_its_error_as_text_while_it_is_vacant_and_in_its_next_term() {
+    let store = Store::new();
+    let console = Console::start(&["--store", &store.url()]);
+    let error = format!("{HOSTILE} \u{202e}\x1b[2J");
+    let cause = error.clone();
+    block_on(async {
+        let node = leasehold::Node::connect(&store.url()).await.unwrap();
+        let (started_tx, mut started_rx) = tokio::sync::mpsc::unbounded_channel();
+        let work = move |shard: u32, term: leasehold::Term| {
+            let (started_tx, cause) = (started_tx.clone(), cause.clone());
+            async move {
+                if shard == 1 && term.fence().get() <= 3 {
+                    return Err(cause);
+                }
+                started_tx.send(()).unwrap();
+                term.quiescing().await;
+                if shard == 1 { Err(cause) } else { Ok(()) }
+            }
+        };
+        let _shards =
+            node.shards("job", 2).ttl(TTL).settle(Duration::from_millis(1)).lead(work).await.unwrap();
+        started_rx.recv().await.unwrap();
+        started_rx.recv().await.unwrap();
+
+        let shown = format!("{HOSTILE} \\u202e [2J");
+        for (state, failures) in [("held", 3), ("vacant", 4)] {
+            let details = format!("({failures} terms in a row): {shown}");
+            let text = output(&mut store.leasehold(["status", "job"])).1;
+            assert!(text.ends_with(&format!("shard 1 of job has failed {details}\n")), "{text}");
+            let text = output(&mut store.leasehold(["status", "job/shard/1"])).1;
+            assert!(text.contains(state) && text.contains(&format!("failed {failures} {details}")), "{text}");
+
+            let stored = error.replace('\x1b', " ");
+            assert_eq!(
+                store.status()["failing"],
+                json!([{ "shard": 1, "failures": failures, "error": stored }])
+            );
+            let line = output(&mut store.leasehold(["status", "--json", "job/shard/1"])).1;
+            let before = &serde_json::from_str::<serde_json::Value>(&line).unwrap()["predecessor"];
+            assert_eq!(
+                [&before["fate"], &before["failures"], &before["error"]],
+                [&json!("released"), &json!(failures), &json!(stored)]
+            );
+
+            let overview = console.get("/");
+            overview.has(200, &[&format!("Shard 1 has failed {details}")]);
+            assert!(overview.html.contains("last term: failed") && !overview.html.contains("<img"));
+            let page = console.get("/lease?name=job/shard/1");
+            assert!(!page.has(200, &["Last term failed", &details]).html.contains("<img"));
+            let _ = node.shutdown(TTL).await;
+        }
+    });
+}
+
+#[test]
+fn a_failed_command_leaves_its_status_until_one_succeeds() {
+    let store = Store::new();
+    let status_after = |script| {
+        output(&mut store.run(&[], script));
+        output(&mut store.leasehold(["status", "job"])).1
+    };
+    let text = status_after("exit 3");
+    assert!(text.contains("failed 1: the command ended with status 3"), "{text}");
+    let text = status_after("true");
+    assert!(text.contains("released 2") && !text.contains("status 3"), "{text}");
+}
+
+#[test]
 fn a_quarantine_has_its_cause_on_the_page_and_in_status() {
     let (store, cause) = (Store::new(), "shards fail here that work on other replicas");
     let console = Console::start(&["--store", &store.url()]);

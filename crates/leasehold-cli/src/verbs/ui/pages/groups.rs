@@ -31,6 +31,8 @@ const MAX_MOVES: usize = 4;
 const MAX_REPLICAS: usize = 100;
 /// The maximum number of paused shards listed. Those with the most crashes come first.
 const MAX_PAUSES: usize = 16;
+/// The maximum number of failing shards listed. Those with the most failures come first.
+const MAX_FAILING: usize = 4;
 /// How many trailing characters of a replica's name a cell shows. Generated names differ at their ends.
 const NAME_SUFFIX_CHARS: usize = 5;
 
@@ -86,7 +88,7 @@ fn assign_colours<'a>(grids: &'a [Grid], palette: &Palette) -> Colours<'a> {
     palette.assign(&grids.iter().flat_map(|grid| &grid.row.replicas).map(|member| &*member.replica).collect())
 }
 
-/// Renders the grid, followed by its legend, its paused shards, the latest moves and any unreadable records.
+/// Renders the grid, followed by its legend, its failing and paused shards, the latest moves and any unreadable records.
 fn render_grid(grid: &Grid, colours: &Colours<'_>) -> Markup {
     let is_labelled = grid.shards.len() <= MAX_LABELLED;
     html! {
@@ -131,17 +133,19 @@ fn render_legend(grid: &Grid, colours: &Colours<'_>) -> Markup {
 }
 
 /// Returns the recent moves: those whose previous term ended abnormally, then the rest, each newest first.
+/// Failing shards are left out, because they have their own lines.
 fn recent_moves(grid: &Grid) -> Vec<Move<'_>> {
     let mut moves = Vec::new();
     for shard in &grid.shards {
         if let Some(lease) = &shard.lease
             && let Some(age_ms) = age_of_move(lease)
+            && !shard.is_failing
         {
             moves.push(Move { age_ms, shard, lease });
         }
     }
     moves.sort_by_key(|Move { age_ms, lease, .. }| {
-        (html::tone(lease.predecessor.past.fate) != "bad", *age_ms)
+        (html::tone(lease.predecessor.shown_fate()) != "bad", *age_ms)
     });
     moves
 }
@@ -150,6 +154,15 @@ fn render_pauses_and_moves(grid: &Grid) -> Markup {
     let moves = recent_moves(grid);
     html! {
         ul.moves {
+            @for failing in grid.row.failing.iter().take(MAX_FAILING) {
+                li {
+                    "Shard " (html::text(&failing.shard.to_string())) " has " (badge("failed"))
+                    span.error { (html::text(&failing.failure.details())) }
+                }
+            }
+            @if grid.row.failing.len() > MAX_FAILING {
+                li.note { (grid.row.failing.len() - MAX_FAILING) " more have failed" }
+            }
             @for pause in grid.row.paused.iter().take(MAX_PAUSES) {
                 li {
                     "Shard " (html::text(&pause.shard.to_string())) " is " (badge("paused")) " "
@@ -164,7 +177,7 @@ fn render_pauses_and_moves(grid: &Grid) -> Markup {
                 li {
                     "Shard " (html::text(&recent.shard.label)) ": "
                     (html::or_none(lease.predecessor.replica.as_ref())) " "
-                    (badge(lease.predecessor.past.fate)) " → " (html::or_none(lease.replica.as_ref())) " "
+                    (badge(lease.predecessor.shown_fate())) " → " (html::or_none(lease.replica.as_ref())) " "
                     span.note { (duration(recent.age_ms)) " ago" }
                 }
             }
@@ -192,7 +205,9 @@ fn render_cell(shard: &Shard, colours: &Colours<'_>, is_labelled: bool) -> Marku
 
     // Show how the previous term ended, unless the shard has had its current holder for a while.
     let fate = match lease {
-        Some(lease) if state != "held" || age_of_move(lease).is_some() => Some(lease.predecessor.past.fate),
+        Some(lease) if state != "held" || shard.is_failing || age_of_move(lease).is_some() => {
+            Some(lease.predecessor.shown_fate())
+        }
         _ => None,
     };
     let highlight = match fate {

@@ -63,12 +63,13 @@ pub(super) fn cells(lease: &Row) -> TableRow {
 fn last_term(row: &Row) -> Markup {
     let predecessor = &row.predecessor;
     html! {
-        (badge(predecessor.past.fate))
+        (badge(predecessor.shown_fate()))
         @if let Some(replica) = &predecessor.replica { " " (html::text(replica)) }
         @if let Some(fence) = predecessor.past.fence { " " span.note { "token " (fence) } }
         @if let (Some(by), Some(reason)) = (&predecessor.by, &predecessor.reason) {
             ", by " (html::text(by)) ": " (html::error(reason))
         }
+        @if let Some(failure) = &predecessor.failure { span.error { (html::text(&failure.details())) } }
     }
 }
 
