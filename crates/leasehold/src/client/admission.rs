@@ -119,14 +119,12 @@ impl Admission {
         start: Start,
     ) -> BacklogEntry {
         let mut state = lock(&self.state);
-        let now = Instant::now();
-        state.restart_lanes_in_stall(now);
-        let (caller_id, lane_age) = state.backlog.push(now, lane, queue, start);
+        let caller_id = state.backlog.push(Instant::now(), lane, queue, start);
         if !state.has_task {
             state.has_task = true;
             spawn_on(runtime, self.clone().serve_backlog());
         }
-        BacklogEntry { admission: self.clone(), caller_id, lane_age }
+        BacklogEntry { admission: self.clone(), caller_id }
     }
 
     /// Admits callers until the backlog is empty, so this task does not outlive its node.
@@ -189,7 +187,9 @@ impl Admission {
 
     /// Records that the store has answered a request of any kind.
     pub(super) fn on_answer(&self) {
-        if lock(&self.state).limit.on_answer() {
+        let mut state = lock(&self.state);
+        state.on_answer(Instant::now());
+        if state.limit.on_answer() {
             self.change.notify_one();
         }
     }
@@ -273,11 +273,17 @@ impl Drop for Permit {
 pub(crate) struct BacklogEntry {
     admission: Arc<Admission>,
     caller_id: CallerId,
-    /// For how long the caller's lane had been neither empty nor stalled when it came.
-    pub(crate) lane_age: Duration,
 }
 
 impl BacklogEntry {
+    /// Returns the time since the caller's lane was last empty, or the store last stood still.
+    pub(crate) fn lane_age(&self) -> Duration {
+        let now = Instant::now();
+        let mut state = lock(&self.admission.state);
+        state.restart_lanes_in_stall(now);
+        state.backlog.lane_age(now, self.caller_id)
+    }
+
     /// Makes the caller start separately from the other callers of its lease, because it will send its own
     /// request.
     pub(crate) fn leave_queue(&self) {

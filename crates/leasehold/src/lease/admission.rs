@@ -109,7 +109,7 @@ impl BackloggedHold {
         // A shutdown must wait for a hold that was declared with `Lease::for_term`. The term may belong to
         // another node, so register the hold itself with this node.
         let shutdown_blocker = hold.owner.term.is_some().then(|| ctx.running_holds.subscribe());
-        let mut wait = hold.wait;
+        let wait = hold.wait;
         let lane = hold.options.lane;
         let queue = hold.wait.joins_queue().then(|| hold.choice.roster.clone());
         let pending = Arc::new(Mutex::new(Some(hold)));
@@ -129,7 +129,6 @@ impl BackloggedHold {
             }
         });
         let entry = ctx.store.admission().enqueue(&ctx.internal_runtime, lane, queue, on_admission);
-        wait.on_backlogged(entry.lane_age);
         Self { entry, pending, handle_rx, ctx, shutdown, wait, _count: count }
     }
 
@@ -173,7 +172,9 @@ impl BackloggedHold {
     /// Waits for admission, a shutdown or the end of the wait.
     async fn wait_for_admission(&mut self) -> WaitOutcome {
         loop {
-            let wake_at = match self.wait.step(self.ctx.now(), Progress::default()) {
+            let now = self.ctx.now();
+            self.wait.set_lane_age(now, self.entry.lane_age());
+            let wake_at = match self.wait.step(now, Progress::default()) {
                 Step::Continue(wake_at) => wake_at,
                 Step::Overtime => {
                     // An exclusive caller will now send its own request, so it must be admitted separately

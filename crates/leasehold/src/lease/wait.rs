@@ -21,8 +21,9 @@
 //! * **On a slow store**, a wait of at least the progress timeout ends on time. A shorter one, and a sharer that
 //!   may join the current shared term, stay until they are served or refused, while each step is answered in
 //!   time. If many nodes join at once, a join is repeated for up to 30 s.
-//! * **In the backlog**, a try or a short wait stays for the progress timeout, less the age of its lane. So it
-//!   survives a burst or a stall, but leaves a lasting overload at the end of its wait, or after 0.5 s.
+//! * **In the backlog**, a try or a short wait stays until its lane is as old as the progress timeout. So it
+//!   survives a burst, but leaves a lasting overload at the end of its wait, or after 0.5 s. A stall of the
+//!   store does not age a lane, and callers then stay as long as on a silent store.
 //! * **At the end of a short exclusive wait**, the caller asks once for each place that seems free. If other
 //!   callers of its node still wait, it leaves out the places that were held during its wait.
 
@@ -40,6 +41,9 @@ const MIN_PROGRESS_TIMEOUT: Duration = Duration::from_secs(2);
 const TRY_TIMEOUT_FACTOR: u32 = 2;
 /// Even in a lasting overload, a try or a short wait stays in the backlog for this long.
 const MIN_BACKLOG_STAY: Duration = Duration::from_millis(500);
+/// A try that was sent has this much more time to learn its outcome. One that the node has held back should
+/// survive the same stalls.
+const EXTRA_STAY_OF_TRY: Duration = Duration::from_secs(5);
 /// How often a lease whose renewal seems overdue is requested, to find out whether its holder is alive.
 const OVERDUE_POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// How long an exclusive caller that has timed out still waits for the sharers to be read and a barrier to be
@@ -68,8 +72,9 @@ pub(super) struct Wait {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Phase {
-    /// The hold has not been admitted. `lane_age` is for how long its lane had not been empty when it came.
-    Backlog { lane_age: Duration, is_in_overtime: bool },
+    /// The hold has not been admitted. `stay` is how long after its beginning its lane is as old as the
+    /// progress timeout.
+    Backlog { stay: Duration, is_in_overtime: bool },
     /// The caller waits for an offer of its node's queue.
     Queue,
     /// The request for an offer is under way.
@@ -103,16 +108,18 @@ pub(super) enum Step {
 
 /// Events.
 impl Wait {
-    /// Begins a wait. The next event is [`Self::on_admitted`] or [`Self::on_backlogged`].
+    /// Begins a wait. The next event is [`Self::on_admitted`] or [`Self::set_lane_age`].
     pub(super) fn new(begun: Moment, patience: Patience, access: Access, progress_timeout: Duration) -> Self {
-        let phase = Phase::Backlog { lane_age: Duration::ZERO, is_in_overtime: false };
+        let phase = Phase::Backlog { stay: progress_timeout, is_in_overtime: false };
         Self { begun, patience, access, progress_timeout, is_impatient: patience == Patience::Try, phase }
     }
 
-    /// The hold has joined a lane of the backlog that has not been empty for `lane_age`.
-    pub(super) fn on_backlogged(&mut self, lane_age: Duration) {
-        debug_assert!(matches!(self.phase, Phase::Backlog { is_in_overtime: false, .. }), "{self:?}");
-        self.phase = Phase::Backlog { lane_age, is_in_overtime: false };
+    /// The hold waits in a lane of the backlog that has this age now. A stall of the store lowers it.
+    pub(super) fn set_lane_age(&mut self, now: Moment, lane_age: Duration) {
+        debug_assert!(matches!(self.phase, Phase::Backlog { .. }), "{self:?}");
+        if let Phase::Backlog { stay, .. } = &mut self.phase {
+            *stay = (now.since(self.begun) + self.progress_timeout).saturating_sub(lane_age);
+        }
     }
 
     /// The hold may use the store.
@@ -189,8 +196,8 @@ impl Wait {
         debug_assert!(self.end().is_none_or(|end| now >= end), "a wait must not end early: {self:?}");
 
         match self.phase {
-            Phase::Backlog { lane_age, is_in_overtime: false } => {
-                self.phase = Phase::Backlog { lane_age, is_in_overtime: true };
+            Phase::Backlog { stay, is_in_overtime: false } => {
+                self.phase = Phase::Backlog { stay, is_in_overtime: true };
                 Step::Overtime
             }
             // A sharer may have waited only for this node, or for an exclusive caller that has left unnoticed.
@@ -213,8 +220,8 @@ impl Wait {
             Phase::Backlog { is_in_overtime: false, .. } => self.limit_or_at_least(Duration::ZERO),
             // A try or a short wait must survive a burst or a slow store, so it stays until its lane is as
             // old as the progress timeout. More time would only prolong a lasting overload.
-            Phase::Backlog { lane_age, is_in_overtime: true } => {
-                self.limit_or_at_least(self.progress_timeout.saturating_sub(lane_age).max(MIN_BACKLOG_STAY))
+            Phase::Backlog { stay, is_in_overtime: true } => {
+                self.limit_or_at_least(stay.max(MIN_BACKLOG_STAY).min(self.longest_stay()))
             }
             Phase::Queue if self.is_impatient => self.extended_deadline(now, progress),
             Phase::Request { is_extensible: true, is_inherited } => {
@@ -239,7 +246,13 @@ impl Wait {
 
     /// Returns whether it is too late to admit the hold, because even its longest stay in the backlog is over.
     pub(super) fn is_too_late_to_admit(&self, now: Moment) -> bool {
-        self.limit_or_at_least(self.progress_timeout).is_some_and(|deadline| now >= deadline)
+        self.limit_or_at_least(self.longest_stay()).is_some_and(|deadline| now >= deadline)
+    }
+
+    /// Returns how long a try or a short wait stays in the backlog while the store stands still.
+    fn longest_stay(&self) -> Duration {
+        let extra = if self.patience == Patience::Try { EXTRA_STAY_OF_TRY } else { Duration::ZERO };
+        self.progress_timeout + extra
     }
 
     /// Returns whether the caller gives up as soon as it finds a holder in its way.

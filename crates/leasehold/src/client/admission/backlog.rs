@@ -100,14 +100,14 @@ impl Backlog {
         self.lanes.is_empty()
     }
 
-    /// Adds a caller. Returns its id, and the age of its lane: the time since that was empty or restarted.
+    /// Adds a caller, and returns its id.
     pub(super) fn push(
         &mut self,
         now: Instant,
         lane: Lane,
         queue: Option<LeaseName>,
         start: Start,
-    ) -> (CallerId, Duration) {
+    ) -> CallerId {
         self.last_number += 1;
         let id = CallerId { number: self.last_number, lane };
         if let Some(queue) = &queue {
@@ -121,7 +121,12 @@ impl Backlog {
         let line =
             self.lanes.entry(lane).or_insert(Line { callers: BTreeMap::new(), since: now, patience: None });
         line.callers.insert(id.number, Caller { since: now, queue, start });
-        (id, now - line.since)
+        id
+    }
+
+    /// Returns the time since the lane of a caller was last empty or restarted.
+    pub(super) fn lane_age(&self, now: Instant, id: CallerId) -> Duration {
+        self.lanes.get(&id.lane).map_or(Duration::ZERO, |line| now - line.since)
     }
 
     /// Makes the age of all lanes count from `now`.

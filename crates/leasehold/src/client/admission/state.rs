@@ -27,7 +27,7 @@ const MAX_PATIENCE: Duration = Duration::from_secs(10);
 /// For this long, an admitted caller counts as a request in flight, so that a burst is not admitted at once.
 /// The reservation expires because a hold may never make a request.
 const RESERVATION_TIMEOUT: Duration = Duration::from_millis(20);
-/// The store stands still if no request has ended for this long, and for [`STALL_LATENCY_FACTOR`] latencies.
+/// The store stands still if it has answered nothing for this long, and for [`STALL_LATENCY_FACTOR`] latencies.
 const MIN_STALL: Duration = Duration::from_secs(1);
 const STALL_LATENCY_FACTOR: u32 = 4;
 /// An answer is *wasted* if it arrives after its caller has given up. It adds this much to
@@ -98,6 +98,8 @@ pub(super) struct State {
     last_admission: Option<Instant>,
     /// When a request last ended, or began while none was in flight.
     last_progress: Option<Instant>,
+    /// Since when the store owes an answer. Unlike `last_progress`, a timeout does not move it.
+    unanswered_since: Option<Instant>,
     /// The requests that wait only for [`MAX_IN_FLIGHT`].
     ongoing: VecDeque<(Class, oneshot::Sender<Sent>)>,
     /// The requests of [`Class::Hold`] that wait for room.
@@ -121,6 +123,7 @@ impl State {
             starting: 0,
             last_admission: None,
             last_progress: None,
+            unanswered_since: None,
             ongoing: VecDeque::new(),
             holds: VecDeque::new(),
             waste_score: 0,
@@ -129,24 +132,27 @@ impl State {
         }
     }
 
-    /// Returns for how long requests have been in flight while none has ended.
-    fn silence(&self, now: Instant) -> Duration {
-        match self.last_progress {
+    fn has_room(&self, now: Instant, requests: usize) -> bool {
+        let silence = match self.last_progress {
             Some(at) if self.window.len() > 0 => now - at,
             _ => Duration::ZERO,
-        }
-    }
-
-    fn has_room(&self, now: Instant, requests: usize) -> bool {
-        self.in_flight < MAX_LIMIT && self.limit.allows(requests, self.silence(now))
+        };
+        self.in_flight < MAX_LIMIT && self.limit.allows(requests, silence)
     }
 
     /// Callers leave an old lane early, because it shows a lasting overload. A store that stands still, as in
     /// a failover, may have room for all of them afterwards. So a stall restarts the age of the lanes.
     pub(super) fn restart_lanes_in_stall(&mut self, now: Instant) {
-        if self.silence(now) > MIN_STALL.max(self.limit.latency() * STALL_LATENCY_FACTOR) {
+        let min_stall = MIN_STALL.max(self.limit.latency() * STALL_LATENCY_FACTOR);
+        if self.unanswered_since.is_some_and(|since| now - since > min_stall) {
             self.backlog.restart_lanes(now);
         }
+    }
+
+    /// Records that the store has answered a request of any kind.
+    pub(super) fn on_answer(&mut self, now: Instant) {
+        self.restart_lanes_in_stall(now);
+        self.unanswered_since = if self.in_flight > 0 { Some(now) } else { None };
     }
 
     /// Returns whether a request of [`Class::Hold`] may go. One may even below a limit of one.
@@ -275,6 +281,7 @@ impl State {
         if self.window.len() == 0 {
             self.last_progress = Some(now);
         }
+        self.unanswered_since.get_or_insert(now);
         let takes_room = class != Class::Ongoing;
         self.starting = self.starting.saturating_sub(takes_room.into());
         self.in_flight += 1;
@@ -283,10 +290,13 @@ impl State {
 
     pub(super) fn on_end(&mut self, now: Instant, sent: Sent, verdict: Verdict) {
         debug_assert!(self.in_flight > 0, "a request has ended twice");
-        self.restart_lanes_in_stall(now);
         self.in_flight -= 1;
         self.last_progress = Some(now);
         let has_succeeded = matches!(verdict, Verdict::Granted | Verdict::NotGranted);
+        if has_succeeded {
+            // This must precede the update of the latency, which the stall would inflate.
+            self.on_answer(now);
+        }
         let has_counted = self.window.end(now, sent.number, has_succeeded);
         if has_counted && verdict != Verdict::None {
             let sample = Sample {

@@ -29,7 +29,7 @@ fn progress(answered: u64, asked: u64) -> Progress {
 
 fn backlogged(patience: Patience, lane_age: u64) -> Wait {
     let mut wait = Wait::new(at(0), patience, Access::Exclusive, ms(TIMEOUT));
-    wait.on_backlogged(ms(lane_age));
+    wait.set_lane_age(at(0), ms(lane_age));
     wait
 }
 
@@ -101,6 +101,15 @@ fn short_wait_stays_in_the_backlog_until_its_lane_is_as_old_as_the_timeout() {
 }
 
 #[test]
+fn stall_prolongs_the_stay_in_the_backlog_up_to_a_limit() {
+    for (patience, end) in [(Patience::Try, TIMEOUT + 5_000), (limit(100), TIMEOUT)] {
+        let mut wait = backlogged(patience, 60_000);
+        wait.set_lane_age(at(60_000), Duration::ZERO);
+        assert_eq!(gives_up_at(wait, 0, SILENT), Some(end));
+    }
+}
+
+#[test]
 fn backlog_is_told_once_that_the_limit_has_passed() {
     let mut wait = backlogged(limit(100), 0);
     assert_eq!(wait.step(at(99), SILENT), until(100));
@@ -110,7 +119,7 @@ fn backlog_is_told_once_that_the_limit_has_passed() {
 
 #[test]
 fn hold_is_admitted_only_within_its_longest_stay() {
-    for (patience, end) in [(Patience::Try, TIMEOUT), (limit(100), TIMEOUT), (limit(7_000), 7_000)] {
+    for (patience, end) in [(Patience::Try, TIMEOUT + 5_000), (limit(100), TIMEOUT), (limit(7_000), 7_000)] {
         let wait = backlogged(patience, 60_000);
         assert!(!wait.is_too_late_to_admit(at(end - 1)));
         assert!(wait.is_too_late_to_admit(at(end)));

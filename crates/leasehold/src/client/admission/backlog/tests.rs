@@ -8,7 +8,7 @@ const fn id(number: u64) -> CallerId {
 }
 
 fn push(backlog: &mut Backlog, at: Instant, lane: Lane) -> CallerId {
-    backlog.push(at, lane, None, Box::new(|| true)).0
+    backlog.push(at, lane, None, Box::new(|| true))
 }
 
 /// Returns a backlog whose callers, with the numbers 1 to 4, have come a second apart, and the time of the first.
@@ -70,7 +70,7 @@ fn the_callers_of_a_queue_start_together_and_in_order_whoever_has_left() {
         let ids = [0, 1, 2, 3].map(|caller| {
             let started_tx = started_tx.clone();
             let start = Box::new(move || started_tx.send(caller).is_ok());
-            backlog.push(now, Lane::of_hold(i32::from(caller % 2 == 0), SECOND), Some(queue.clone()), start).0
+            backlog.push(now, Lane::of_hold(i32::from(caller % 2 == 0), SECOND), Some(queue.clone()), start)
         });
         for caller in (0..4).filter(has_left) {
             backlog.give_up(now, ids[caller]);
