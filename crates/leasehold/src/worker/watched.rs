@@ -121,6 +121,8 @@ impl<W: Actor> Actor for WatchedWorker<W> {
     }
 
     async fn post_stop(&self, me: ActorRef<W::Msg>, state: &mut W::State) -> Result<(), ActorProcessingErr> {
+        // After a pause, a child can notice the loss and stop its parent before the renewer kills them.
+        self.term.check()?;
         // Report that the root is stopping, so that its `post_stop` gets a deadline even if nobody asked it
         // to stop.
         if self.role == Role::Tree

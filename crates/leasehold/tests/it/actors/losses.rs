@@ -2,14 +2,16 @@
 
 use super::stage::{DropLog, Log, MS, SECOND, Stage, TTL, assert_at, leads, name_of, rests, until};
 use leasehold::{
-    HoldError, MemoryStore, Node, Stopped,
+    BoxError, HoldError, MemoryStore, Node, Stopped, Tree,
     observe::{Happening, Standing},
     store::{LeaseStore, LostCause, ManualClock, Moment, Release, StoreErrorKind, TokioClock},
 };
 use leasehold::{Lost, Term};
 use leasehold_core::Verb;
 use leasehold_testkit::Fault;
+use ractor::{Actor, ActorRef};
 use std::future::Ready;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::{future::pending, sync::Arc};
 use tokio::time::{Instant, sleep, timeout};
 
@@ -165,4 +167,48 @@ async fn a_worker_that_sees_the_loss_first_has_lost_and_not_failed() {
     let lost = log.first(|what| matches!(what, Happening::Lost { cause: LostCause::Expired })).unwrap();
     until("it leads again", || election.leading().is_some_and(|fence| fence > first)).await;
     assert!(Instant::now() < lost + SECOND / 4, "back at once: {:?} after the loss", Instant::now() - lost);
+}
+
+/// Stops itself once the lease is lost, as a root does whose child has failed for that reason.
+struct StopsAtLoss(Term, Arc<AtomicBool>);
+
+#[cfg_attr(feature = "async-trait", ractor::async_trait)]
+impl Actor for StopsAtLoss {
+    type Msg = ();
+    type State = ();
+    type Arguments = ();
+
+    async fn pre_start(&self, me: ActorRef<()>, (): ()) -> Result<(), BoxError> {
+        Ok(me.cast(())?)
+    }
+
+    async fn handle(&self, me: ActorRef<()>, (): (), (): &mut ()) -> Result<(), BoxError> {
+        while self.0.check().is_ok() {
+            sleep(MS).await;
+        }
+        me.stop(None);
+        Ok(())
+    }
+
+    async fn post_stop(&self, _: ActorRef<()>, (): &mut ()) -> Result<(), BoxError> {
+        self.1.store(true, Relaxed);
+        Ok(())
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_root_that_stops_before_the_renewer_has_seen_the_loss_runs_no_post_stop() {
+    let clock = ManualClock::starting_at(Moment::ORIGIN.after(100 * SECOND));
+    let store = Arc::new(MemoryStore::new(Arc::new(TokioClock::new())));
+    let node = Node::builder(store).clock(Arc::new(clock.clone())).start().await.unwrap();
+    let has_run = Arc::<AtomicBool>::default();
+    let flag = has_run.clone();
+    let election = node.election("l").ttl(SECOND);
+    let election =
+        election.lead_tree(move |term| Tree::new(StopsAtLoss(term, flag.clone()), ())).await.unwrap();
+    let first = leads(&election).await;
+    sleep(10 * MS).await;
+    clock.advance(TTL);
+    until("it leads again", || election.leading().is_some_and(|fence| fence > first)).await;
+    assert!(!has_run.load(Relaxed), "I4");
 }
