@@ -44,7 +44,7 @@ impl TimeLimitedLedgers {
         let verb = Verb::WriteSchedule;
         let limit = ttl.max(self.store.limit(verb) * MIN_REQUESTS);
         timeout(limit, change).await.unwrap_or_else(|_| {
-            let timed_out = || StoreError::new(StoreErrorKind::TimedOut(limit), verb, self.store.address());
+            let timed_out = || self.timeout_error(verb, limit);
             Err(lock(&self.last_failure).take().unwrap_or_else(timed_out).on(schedule).with_unknown(true))
         })
     }
@@ -52,9 +52,15 @@ impl TimeLimitedLedgers {
     /// Awaits `request` with the timeout configured for `verb`, the kind of store operation.
     async fn with_timeout<T>(&self, verb: Verb, request: BoxFuture<'_, T>) -> Result<T, StoreError> {
         let limit = self.store.limit(verb);
-        timeout(limit, request)
-            .await
-            .map_err(|_| StoreError::new(StoreErrorKind::TimedOut(limit), verb, self.store.address()))
+        timeout(limit, request).await.map_err(|_| self.timeout_error(verb, limit))
+    }
+
+    fn timeout_error(&self, verb: Verb, limit: Duration) -> StoreError {
+        self.store.explain_timeout(StoreError::new(
+            StoreErrorKind::TimedOut(limit),
+            verb,
+            self.store.address(),
+        ))
     }
 }
 
