@@ -6,7 +6,7 @@ use ::redis::{
 };
 use leasehold_core::{
     StoreErrorKind,
-    driver::address::{Host, Login, Parameters, Secret, Tls, decode, normalize, refuse},
+    driver::address::{Host, Login, Parameters, Secret, Tls, decode, normalize, refuse, warn_once},
 };
 
 /// These concern only a store of leases, whose URL may be used here too.
@@ -53,6 +53,11 @@ impl Url {
         }
 
         let mut parameters = Parameters::read("the URL of a Redis resource", query)?;
+        if parameters.has("wait") {
+            warn_once(
+                "the parameter wait applies only to leases: a write to a Redis resource waits for no replica",
+            );
+        }
         parameters.ignore(STORE_PARAMETERS);
         let tls = parameters.tls(is_encrypted, "rediss")?;
         let parse_hosts = |port| -> Result<Vec<_>, _> {
