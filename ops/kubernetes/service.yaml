@@ -63,7 +63,7 @@ spec:
         - { name: LEASEHOLD_TLS_CERT, value: /tls/tls.crt }
         - { name: LEASEHOLD_TLS_KEY, value: /tls/tls.key }
         - { name: LEASEHOLD_TLS_NAME, value: shop.internal }
-        # With `keep_warm`, allow the time of three loads, and raise `terminationGracePeriodSeconds` by as much. An autoscaler ignores
+        # With `keep_warm`, allow at least three loads, and keep `terminationGracePeriodSeconds` 15 s above this. An autoscaler ignores
         # the disruption budget below, and can stop a shard's holder together with its standby.
         - { name: LEASEHOLD_STOP_WITHIN, value: 20s }
         - { name: OTEL_METRICS_EXPORTER, value: prometheus }

@@ -95,6 +95,12 @@ async fn every_metric_of_the_catalogue_comes_from_a_real_node() {
     let _leader = node.lease("index").acquire().await.unwrap();
     let standby = rig.node("c").await.election("index").keep_warm(true).warm_up(pending::<()>);
     let _standby = standby.lead(|_| pending::<()>()).await.unwrap();
+    // This standby gets its lease while it still loads.
+    let former = node.lease("prices").acquire().await.unwrap();
+    let waiter = rig.node("d").await.election("prices").keep_warm(true).warm_up(pending::<()>);
+    let _waiter = waiter.lead(|_| pending::<()>()).await.unwrap();
+    tokio::time::sleep(SECOND).await;
+    former.release().await.unwrap();
     let service = leasehold::extension::Instruments::of(&node);
     service.call_ended(&lease, None, "ok", None, TTL);
     service.record(&leasehold::observe::Measurement::Gap { lease: &lease, cause: "lagged" });
