@@ -95,6 +95,10 @@ async fn every_metric_of_the_catalogue_comes_from_a_real_node() {
     let _leader = node.lease("index").acquire().await.unwrap();
     let standby = rig.node("c").await.election("index").keep_warm(true).warm_up(pending::<()>);
     let _standby = standby.lead(|_| pending::<()>()).await.unwrap();
+    // A new node holds most of such a burst back.
+    let burst: tokio::task::JoinSet<_> =
+        (0..50).map(|n| node.lease(format!("order/{n}")).hold(|_| async {})).collect();
+    burst.join_all().await;
     // This standby gets its lease while it still loads.
     let former = node.lease("prices").acquire().await.unwrap();
     let waiter = rig.node("d").await.election("prices").keep_warm(true).warm_up(pending::<()>);
