@@ -52,8 +52,11 @@ impl<C: Send + 'static> Opened<C> {
     /// # Errors
     /// If the token is refused, the term is over, or half of the time for its stop has passed. Outside of an
     /// election or a group, it also gives up after a minute. A missing table or right, and a wrong password or
-    /// database, fail at once. If the pool gives out no connection for a minute while the server answers, all
-    /// who wait for it fail. The error is never `Unknown`.
+    /// database, fail at once. The error is never `Unknown`.
+    ///
+    /// It also fails if the pool has given out no connection for a minute, and no outage was seen. Only sqlx
+    /// lets us check the server beside its pool. With other pools, this therefore applies only while a fenced
+    /// transaction is open, and it can happen in an outage in which all connections hang in statements.
     pub async fn begin(&self) -> Result<Transaction<C>, FencedError> {
         self.begin_at(None).await
     }

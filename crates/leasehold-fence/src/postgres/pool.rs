@@ -3,7 +3,7 @@
 use super::{
     outage::{self, ANSWER_TIMEOUT, BUSY_AFTER, LOGIN_ADVICE, MAX_STATEMENT_WAIT, PROBE_TIMEOUT},
     statements::END_IF_READ_ONLY,
-    turns::{Loan, Turns, Unserved},
+    turns::{Loan, Turns, Unserved, View},
 };
 use leasehold_core::{BoxFuture, FencedError, error::chain};
 use leasehold_postgres_locks::said as describe_error;
@@ -42,7 +42,7 @@ impl<C> Clone for Pool<C> {
 
 impl<C: Send + 'static> Pool<C> {
     pub(super) fn new(get: Arc<Get<C>>, client: fn(&mut C) -> &mut Client) -> Self {
-        Self { get, client, discard: None, turns: Arc::new(Turns::new(TURNS)) }
+        Self { get, client, discard: None, turns: Arc::new(Turns::new(TURNS, View::PoolOnly)) }
     }
 
     /// Takes a connection after the callers that came earlier.

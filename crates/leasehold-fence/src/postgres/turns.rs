@@ -28,6 +28,17 @@ pub(crate) struct Turns {
     answering_since: Mutex<Option<Instant>>,
     /// Each [`Loan`] has a clone.
     loans: Arc<()>,
+    view: View,
+}
+
+/// How the state of the server can be seen while the pool gives out no connection.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum View {
+    /// By a connection outside of the pool.
+    #[cfg_attr(not(feature = "sqlx"), allow(dead_code, reason = "only sqlx shows how its pool connects"))]
+    Direct,
+    /// Not at all. An outage may then look like a busy pool, so only our own loans show that it is stuck.
+    PoolOnly,
 }
 
 /// Counts a connection as used by us, until it is dropped.
@@ -50,12 +61,13 @@ impl From<Unserved> for FencedError {
 }
 
 impl Turns {
-    pub(crate) fn new(count: usize) -> Self {
+    pub(crate) fn new(count: usize, view: View) -> Self {
         Self {
             permits: Semaphore::new(count.clamp(1, Semaphore::MAX_PERMITS)),
             served_at: Mutex::default(),
             answering_since: Mutex::default(),
             loans: Arc::default(),
+            view,
         }
     }
 
@@ -91,8 +103,8 @@ impl Turns {
             biased;
             result = step => result,
             () = self.until_stuck(began_at) => Err(FencedError::failed(format!(
-                "the pool of {mark} has given out no connection for a minute, although PostgreSQL answers: \
-                 end each transaction before you begin another, and return the pool's connections"
+                "the pool of {mark} has given out no connection for a minute, and no outage of PostgreSQL \
+                 was seen: end each transaction before you begin another, and look for statements that hang"
             ))),
         }
     }
@@ -100,7 +112,8 @@ impl Turns {
     async fn until_stuck(&self, began_at: Instant) {
         loop {
             let now = Instant::now();
-            let answering_since = lock(&self.answering_since).unwrap_or(now);
+            let is_known = self.view == View::Direct || self.is_lending();
+            let answering_since = if is_known { lock(&self.answering_since).unwrap_or(now) } else { now };
             let served_at = lock(&self.served_at).unwrap_or(began_at);
             let deadline = began_at.max(answering_since).max(served_at) + STUCK_AFTER;
             if now >= deadline {
@@ -143,10 +156,11 @@ impl Turns {
 mod tests {
     use super::*;
     use std::future::pending;
+    use tokio::time::timeout;
 
     /// Returns after how many seconds a caller is failed, while `meanwhile` runs.
     async fn seconds_until_stuck(meanwhile: impl AsyncFnOnce(&Turns)) -> u64 {
-        let turns = Turns::new(1);
+        let turns = Turns::new(1, View::Direct);
         turns.set_answering(true);
         let mark = Mark::new("ledger", "feed").unwrap();
         let began_at = Instant::now();
@@ -168,6 +182,16 @@ mod tests {
             }
         };
         assert_eq!(seconds_until_stuck(serve_others).await, 560);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_pool_that_hides_its_server_is_stuck_only_by_our_own_transactions() {
+        let turns = Turns::new(1, View::PoolOnly);
+        turns.set_answering(true);
+        let is_stuck = async || timeout(2 * STUCK_AFTER, turns.until_stuck(Instant::now())).await.is_ok();
+        assert!(!is_stuck().await);
+        let _loan = turns.lend();
+        assert!(is_stuck().await);
     }
 
     #[tokio::test(start_paused = true)]

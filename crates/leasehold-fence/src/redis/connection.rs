@@ -25,7 +25,7 @@ use std::{
 };
 use tokio::time::{Instant, sleep};
 
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
 /// For this long, callers get the error of the last dial, so that they do not dial one after the other.
 const REDIAL_PAUSE: Duration = Duration::from_millis(100);
@@ -42,7 +42,9 @@ const REDIAL_CODES: [&str; 4] = ["READONLY", "MASTERDOWN", "REDIRECT", "NOAUTH"]
 /// # Reconnecting
 /// The first request dials. The next request dials again if the connection breaks, if a response takes more
 /// than 10 s, or if the server has become a replica. That looks up the host's name anew, and never gives up.
-/// A dial may take 5 s. Only in a Cluster is a request ever sent twice.
+/// A dial may take 10 s too.
+///
+/// The client of a Cluster reconnects by itself, with the secrets of its first dial, and may send a request twice.
 ///
 /// With Sentinel, the sentinels are also asked twice a second whether the primary has changed. Until then, a
 /// former primary may confirm writes that it will lose.
@@ -153,7 +155,7 @@ impl Connection {
             Target::Cluster(hosts, settings) => {
                 let config = ClusterConfig::new().set_connection_timeout(CONNECT_TIMEOUT);
                 let config = config.set_response_timeout(RESPONSE_TIMEOUT);
-                let client = settings.cluster_client(hosts)?;
+                let client = settings.cluster_client(hosts, RESPONSE_TIMEOUT)?;
                 Arc::new(Dialled::Cluster(client.get_async_connection_with_config(config).await?))
             }
             Target::Sentinel { sentinels, name, settings } => {
@@ -184,7 +186,8 @@ impl Connection {
                 .any(|reply| matches!(reply, Value::ServerError(error) if needs_redial(error.code()))),
             Err(error) => error.code().is_none_or(needs_redial),
         };
-        if is_useless {
+        // The client of a Cluster knows nodes that the URL does not name.
+        if is_useless && !matches!(**dialled, Dialled::Cluster(_)) {
             self.0.discard(dialled);
         }
     }

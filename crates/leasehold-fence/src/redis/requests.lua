@@ -113,14 +113,16 @@ local function is_refusal(reply)
   return type(reply) == 'table' and reply.err and not string.find(reply.err, 'WRONGTYPE', 1, true)
 end
 
--- Its write changes nothing, but a replica and a full server refuse it.
+-- Its writes change nothing, but a replica and a full server refuse them. A record begins with a zero bit.
 function steps.probe()
-  local mark = redis.pcall('GET', KEYS[1])
+  local mark, record = redis.pcall('GET', KEYS[1]), redis.pcall('GETRANGE', KEYS[2], 0, 0)
   if is_refusal(mark) then return {'record', mark.err} end
-  for _, reply in pairs({redis.pcall('GETRANGE', KEYS[2], 0, 0), redis.pcall('SET', KEYS[1], '', mark and 'NX' or 'XX')}) do
-    if is_refusal(reply) then return {'record', reply.err} end
+  if is_refusal(record) then return {'record', record.err} end
+  local reply = redis.pcall('SET', KEYS[1], '', mark and 'NX' or 'XX')
+  if not is_refusal(reply) and type(record) == 'string' and record ~= '' and string.byte(record) < 128 then
+    reply = redis.pcall('SETBIT', KEYS[2], 0, 0)
   end
-  return {'done'}
+  return is_refusal(reply) and {'record', reply.err} or {'done'}
 end
 
 -- A full server must still let a term free its memory, but take no new data and no new record.

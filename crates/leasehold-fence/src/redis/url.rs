@@ -8,9 +8,13 @@ use leasehold_core::{
     StoreErrorKind,
     driver::address::{Host, Login, Parameters, Secret, Tls, decode, normalize, refuse, warn_once},
 };
+use std::time::Duration;
 
 /// These concern only a store of leases, whose URL may be used here too.
 const STORE_PARAMETERS: &str = "prefix wait wait_timeout session_poll timeout response_timeout";
+/// The pauses between the retries of a Cluster's client. By default, they grow to minutes.
+const MIN_RETRY_MILLIS: u64 = 50;
+const MAX_RETRY_MILLIS: u64 = 1_000;
 const FORMS: &str =
     "write redis://HOST:PORT/DB, redis+sentinel://HOST,HOST/NAME/DB or redis+cluster://HOST,HOST";
 
@@ -109,9 +113,14 @@ impl Settings {
         }
     }
 
-    pub(super) fn cluster_client(&self, hosts: &[Host]) -> RedisResult<ClusterClient> {
+    /// `timeout` limits a request together with its retries.
+    pub(super) fn cluster_client(&self, hosts: &[Host], timeout: Duration) -> RedisResult<ClusterClient> {
         let nodes = hosts.iter().map(|host| self.connection_info(host)).collect::<RedisResult<Vec<_>>>()?;
-        let builder = ClusterClient::builder(nodes).tcp_settings(tcp_settings());
+        let builder = ClusterClient::builder(nodes)
+            .tcp_settings(tcp_settings())
+            .overall_response_timeout(Some(timeout))
+            .min_retry_wait(MIN_RETRY_MILLIS)
+            .max_retry_wait(MAX_RETRY_MILLIS);
         match self.certificates() {
             Some(certificates) => builder.tls(TlsMode::Secure).certs(certificates).build(),
             None => builder.build(),

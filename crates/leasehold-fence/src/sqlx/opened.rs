@@ -4,10 +4,11 @@ use super::{
     abandon::{CloseOnDrop, TransactionGuard},
     error::{code, step_failed},
     step,
-    transaction::{map_commit_error, undo_work},
+    transaction::{ConnectionGuard, map_commit_error, undo_work},
     turns::in_time,
 };
 use crate::postgres::{
+    outage::PROBE_TIMEOUT,
     refused::Report,
     statements::{CHECK_WRITABLE, Isolation, Statements},
     turns::{Loan, Turns},
@@ -92,11 +93,19 @@ impl Opened {
             Ok(tx) => Ok(Transaction { guard: TransactionGuard::new(tx), request, _loan: self.turns.lend() }),
             Err(error) => {
                 if code(&error).is_some_and(|state| state.code().starts_with(INVALID_STATE_CLASS)) {
-                    // sqlx has put that session back into the pool. A step closes such a session.
-                    Box::pin(step::run(&self.pool, &self.turns, CHECK_WRITABLE.to_owned())).await?;
+                    Box::pin(self.close_unusable_sessions()).await;
                 }
                 Err(step_failed(error))
             }
+        }
+    }
+
+    /// sqlx has put the session whose `begin` failed back into the pool. It gives out its connections in
+    /// rotation, so this checks each once. A step closes a session that fails.
+    async fn close_unusable_sessions(&self) {
+        for _ in 0..self.pool.size() {
+            let Ok(Ok(guard)) = in_time(ConnectionGuard::acquire(&self.pool)).await else { return };
+            let _ = step::run_on(guard, CHECK_WRITABLE.to_owned(), PROBE_TIMEOUT).await;
         }
     }
 }

@@ -20,8 +20,13 @@ use leasehold_core::{
     resource::{Access, Resource},
 };
 use sqlx::{AssertSqlSafe, ConnectOptions, Connection, Executor};
+use std::time::Duration;
 use tokio::time::timeout;
 use tokio_postgres::error::SqlState;
+
+/// How long a probe waits for the pool at a server that takes no further connection. Its error must come
+/// before the replica becomes unfit, so that the warning names the limit.
+const LIMITED_POOL_WAIT: Duration = Duration::from_secs(4);
 
 impl Resource for Database {
     type Handle = Opened;
@@ -66,30 +71,38 @@ impl Database {
                 return step::run_on(guard, sql, PROBE_TIMEOUT).await;
             }
             Ok(Err(sqlx::Error::PoolTimedOut)) | Err(_) => {}
+            // A term may close its own pool at its end. If it goes on using that, its own steps fail.
+            Ok(Err(sqlx::Error::PoolClosed)) => {
+                return self.check_outside_of_pool(sql).await.map_err(step_failed);
+            }
             Ok(Err(error)) => return Err(step_failed(error)),
         }
 
         let is_full = self.pool.size() >= self.pool.options().get_max_connections();
         let result = timeout(ANSWER_TIMEOUT, self.check_outside_of_pool(sql.clone())).await;
-        let result = result.unwrap_or_else(|_| Err(outage::no_answer(ANSWER_TIMEOUT)));
-        self.turns.set_answering(result.is_ok());
-        result?;
+        // The role may be limited to the size of its pool. Then only the pool can show whether it works.
+        let is_at_limit =
+            matches!(&result, Ok(Err(error)) if code(error) == Some(SqlState::TOO_MANY_CONNECTIONS));
+        self.turns.set_answering(matches!(result, Ok(Ok(()))) || is_at_limit && self.turns.is_lending());
+        match result.map_err(|_| outage::no_answer(ANSWER_TIMEOUT))? {
+            Ok(()) => {}
+            Err(_) if is_at_limit && self.turns.is_lending() => return Ok(()),
+            Err(error) if is_at_limit => {
+                let pooled = timeout(LIMITED_POOL_WAIT, step::run(&self.pool, &self.turns, sql)).await;
+                return if matches!(pooled, Ok(Ok(()))) { Ok(()) } else { Err(step_failed(error)) };
+            }
+            Err(error) => return Err(step_failed(error)),
+        }
         if is_full && self.turns.may_be_busy() {
             return Ok(());
         }
         step::run(&self.pool, &self.turns, sql).await
     }
 
-    async fn check_outside_of_pool(&self, sql: String) -> Result<(), FencedError> {
-        let mut connection = match self.pool.connect_options().connect().await {
-            // The role may be limited to the size of its pool, whose connections are at work.
-            Err(error) if code(&error) == Some(SqlState::TOO_MANY_CONNECTIONS) && self.turns.is_lending() => {
-                return Ok(());
-            }
-            result => result.map_err(step_failed)?,
-        };
+    async fn check_outside_of_pool(&self, sql: String) -> sqlx::Result<()> {
+        let mut connection = self.pool.connect_options().connect().await?;
         let result = connection.execute(AssertSqlSafe(sql)).await;
         let _ = connection.close().await;
-        result.map(drop).map_err(step_failed)
+        result.map(drop)
     }
 }

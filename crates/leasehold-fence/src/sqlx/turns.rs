@@ -2,7 +2,7 @@
 
 use crate::postgres::{
     outage::{self, ANSWER_TIMEOUT},
-    turns::{Turns, Unserved},
+    turns::{Turns, Unserved, View},
 };
 use leasehold_core::sync::lock;
 use sqlx::PgPool;
@@ -24,7 +24,7 @@ pub(super) fn of(pool: &PgPool) -> Arc<Turns> {
         return turns;
     }
     all.retain(|_, turns| turns.strong_count() > 0);
-    let turns = Arc::new(Turns::new(pool.options().get_max_connections() as usize));
+    let turns = Arc::new(Turns::new(pool.options().get_max_connections() as usize, View::Direct));
     all.insert(key, Arc::downgrade(&turns));
     turns
 }

@@ -63,7 +63,8 @@ impl Term {
     ///
     /// A fault of all replicas moves nothing if it begins for them within about 5 s, and ends within about
     /// 10 s. But a replica watches only the first 64 names, and only from its first term on. So such a fault
-    /// can move work once to each standby that has not led lately.
+    /// can move work once to each standby that has not led lately. If the resource's probe cannot see the fault,
+    /// that repeats every two minutes.
     ///
     /// An election or a group keeps `resource` for up to an hour after the term, to probe it. So anything that
     /// must close with the term belongs in the handle, or in an [actor](Self::open_actor).

@@ -75,11 +75,14 @@ async fn replace_read_only_sessions(server: &PostgresServer, addr: SocketAddr, a
     let stage = Stage::new(server, addr, adapter).await;
     let (_guard, ledger) = stage.open(&stage.pool(3)).await;
     // A session keeps this setting, as it keeps the default of its database from the time of its login.
-    for mut tx in try_join_all((0..3).map(|_| ledger.begin())).await.unwrap() {
-        tx.sql("SET default_transaction_read_only = on").await.unwrap();
-        tx.commit().await.unwrap();
-    }
-    for _ in 0..3 {
+    for read_only_count in 1..=3 {
+        let sessions = try_join_all((0..3).map(|_| ledger.begin())).await.unwrap();
+        for (index, mut tx) in sessions.into_iter().enumerate() {
+            if index < read_only_count {
+                tx.sql("SET default_transaction_read_only = on").await.unwrap();
+            }
+            tx.commit().await.unwrap();
+        }
         within(ledger.append(0)).await.unwrap();
     }
     assert_eq!(server.sql(RECORDS), "1 2 3");
@@ -126,4 +129,36 @@ async fn extended_workers_that_wait_for_a_second_connection_fail(adapter: Adapte
         let error = result.unwrap_err().to_string();
         assert!(error.contains("the pool of resource invoices"), "{error}");
     }
+}
+
+/// The pool is as large as the role's limit, and always has callers that wait with plain queries.
+#[cfg(feature = "sqlx")]
+#[tokio::test]
+#[ignore = "needs PostgreSQL"]
+async fn a_limited_pool_that_is_busy_with_plain_queries_passes_the_probe() {
+    let server = server().await;
+    crate::postgres::support::with_roles(&server).sql("ALTER ROLE app CONNECTION LIMIT 1");
+    let pool =
+        sqlx::postgres::PgPoolOptions::new().max_connections(1).connect(&url(server.addr())).await.unwrap();
+    for _ in 0..6 {
+        let pool = pool.clone();
+        tokio::spawn(
+            async move { while sqlx::query("SELECT pg_sleep(0.25)").execute(&pool).await.is_ok() {} },
+        );
+    }
+    server.until("SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'PgSleep'", "1").await;
+    let db = Db::Sqlx(pool);
+    eventually("a probe that passes", async || db.probe().await.is_ok()).await;
+}
+
+/// An election goes on probing the pool that its worker has made for one term.
+#[cfg(feature = "sqlx")]
+#[tokio::test]
+#[ignore = "needs PostgreSQL"]
+async fn a_pool_that_was_closed_is_no_outage() {
+    let server = server().await;
+    let pool =
+        sqlx::PgPool::connect(&url(crate::postgres::support::with_roles(&server).addr())).await.unwrap();
+    pool.close().await;
+    Db::Sqlx(pool).probe().await.unwrap();
 }

@@ -47,7 +47,7 @@ async fn a_probe_shows_each_refusal_and_work_resumes_at_its_end() {
     set_user(&server, RIGHTS);
     let holder = Holder::with_token(1).await;
     let (database, data) = open_probed(&holder, &format!("redis://app:sesame@{}", server.addr())).await;
-    let faults = ["resetpass >other", "off", "-evalsha", "-get", "-set", "-getrange", "resetkeys"];
+    let faults = ["resetpass >other", "off", "-evalsha", "-get", "-set", "-getrange", "-setbit", "resetkeys"];
     for (number, fault) in faults.into_iter().enumerate() {
         set_user(&server, fault);
         server.cli(&["CLIENT", "KILL", "USER", "app"]);
@@ -59,7 +59,7 @@ async fn a_probe_shows_each_refusal_and_work_resumes_at_its_end() {
         eventually("a probe that passes", async || database.probe().await.is_ok()).await;
         data.list_push(LIST, number).await.unwrap();
     }
-    assert_eq!(list(&server), Vec::from_iter(0..7));
+    assert_eq!(list(&server), Vec::from_iter(0..8));
     assert_eq!(server.cli(&["GET", "{d}:fence:l"]).text(), "1", "a probe changes nothing");
 }
 
@@ -152,4 +152,30 @@ async fn a_cluster_is_dialled_by_its_url() {
     data.list_push(LIST, 2).await.unwrap();
     database.probe().await.unwrap();
     assert_eq!(list(&cluster.nodes[other]), [1, 2]);
+}
+
+#[tokio::test]
+#[ignore = "needs Redis"]
+async fn a_cluster_is_followed_after_the_only_node_of_its_url_has_died() {
+    let mut cluster = Cluster::start().await.unwrap();
+    let slot = cluster.slot(LIST);
+    let owner = cluster.owner(slot);
+    let heir = (owner + 1) % cluster.nodes.len();
+    for node in &cluster.nodes {
+        node.cli(&["CONFIG", "SET", "cluster-require-full-coverage", "no"]);
+    }
+    let url = format!("redis+cluster://{}", cluster.nodes[owner].addr());
+    let mut connection = Connection::from_url(&url).unwrap();
+    let set = redis::cmd("SET").arg("{d}:s").arg(1).clone();
+    set.exec_async(&mut connection).await.unwrap();
+
+    cluster.nodes[owner].kill().await;
+    within(set.exec_async(&mut connection)).await.unwrap_err();
+    // This is what a failover does.
+    let id = cluster.nodes[heir].cli(&["CLUSTER", "MYID"]).text();
+    for index in (0..cluster.nodes.len()).filter(|index| *index != owner) {
+        cluster.nodes[index].cli(&["CLUSTER", "SETSLOT", &slot.to_string(), "NODE", id.trim()]);
+    }
+    cluster.nodes[heir].cli(&["CLUSTER", "BUMPEPOCH"]);
+    eventually("a write at the new owner", async || set.exec_async(&mut connection).await.is_ok()).await;
 }
