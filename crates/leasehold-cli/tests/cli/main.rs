@@ -10,6 +10,7 @@ mod addresses;
 mod anywhere;
 mod balance;
 mod blocked;
+mod broken;
 mod bucket;
 mod cases;
 mod collectors;
