@@ -39,6 +39,9 @@ pub trait Resource: Send + Sync + 'static {
     /// # Errors
     /// `Unknown` is retried. Any other error ends the term, so that a higher token settles the write. The
     /// default always fails in that way.
+    ///
+    /// In an election or a group, a `Failed` is retried too for as long as [`probe`](Self::probe) returns
+    /// `Unknown`, because a new term would meet the same fault.
     fn settle(&self, access: &Access, request: u64) -> impl Future<Output = Result<(), FencedError>> + Send {
         let _ = (access, request);
         async { Err(FencedError::failed("only a new term can settle a write to this resource")) }

@@ -85,6 +85,7 @@ pub(crate) struct Monitor {
     /// Why this replica declines handoffs, even if it is fit.
     decline_reason: Mutex<Option<&'static str>>,
     failures: Mutex<Option<Failures>>,
+    check: Check,
 }
 
 /// The failures of our own steps since the last success, unless a probe has shown the fault too.
@@ -122,13 +123,14 @@ impl Monitors {
         if tasks.len() >= MAX_MONITORS {
             return None;
         }
+        let (unfit, check) = watch::channel(None);
         let monitor = Arc::new(Monitor {
             resource: Mutex::new(resource),
             has_answered: AtomicBool::new(true),
             decline_reason: Mutex::default(),
             failures: Mutex::default(),
+            check: check.clone(),
         });
-        let (unfit, check) = watch::channel(None);
         register.call(check);
         let task =
             spawn_on(runtime, monitor.clone().run(Verdict::new(mark.clone(), unfit, telemetry.clone())));
@@ -141,6 +143,11 @@ impl Monitors {
 }
 
 impl Monitor {
+    /// Returns whether this resource makes the replica unfit.
+    pub(crate) fn is_unfit(&self) -> bool {
+        self.check.borrow().is_some()
+    }
+
     pub(crate) fn on_answer(&self) {
         self.has_answered.store(true, Relaxed);
         *lock(&self.failures) = None;

@@ -70,8 +70,8 @@ fn run_on_thread(case: Case, servers: &Servers) -> String {
 async fn run(case: Case, servers: &Servers, journal: &Journal) -> String {
     let [account_a, account_b] = servers.prepare(case).await;
     let fleet = Fleet::start(case, journal).await;
-    let mut a = Replica::connect(&fleet, &account_a).await;
-    let mut b = Replica::connect(&fleet, &account_b).await;
+    let mut a = Replica::new(&fleet, &account_a);
+    let mut b = Replica::new(&fleet, &account_b);
     let broken: &[&Account<'_>] =
         if case.scope == Scope::One { &[&account_a] } else { &[&account_a, &account_b] };
 
@@ -177,6 +177,8 @@ mod real_deadline {
             case(Client::Deadpool, Work::Election, Fault::RevokedRights, Scope::One),
             case(Client::Deadpool, Work::Guard, Fault::RefusedLogin, Scope::All),
             case(Client::Redis, Work::Shards, Fault::RefusedLogin, Scope::All),
+            case(Client::Redis, Work::Election, Fault::RevokedRights, Scope::All),
+            case(Client::Redis, Work::Guard, Fault::Full, Scope::One),
             case(Client::Redis, Work::Schedule, Fault::FailingJob, Scope::One),
             case(Client::Storage, Work::Entities, Fault::ReadOnly, Scope::One),
             case(Client::Psql, Work::Crontab, Fault::RefusedLogin, Scope::One),

@@ -204,7 +204,19 @@ async fn connect(client: &Client) -> RedisResult<MultiplexedConnection> {
     let config = AsyncConnectionConfig::new()
         .set_connection_timeout(Some(CONNECT_TIMEOUT))
         .set_response_timeout(Some(RESPONSE_TIMEOUT));
-    client.get_multiplexed_async_connection_with_config(&config).await
+    client.get_multiplexed_async_connection_with_config(&config).await.map_err(explain_hang_up)
+}
+
+/// A full server says so and hangs up, but the client reports only the hang-up.
+fn explain_hang_up(error: RedisError) -> RedisError {
+    if !error.is_connection_dropped() || error.is_connection_refusal() {
+        return error;
+    }
+    let message = format!(
+        "Redis has closed a new connection ({error}); it may have reached maxclients, or require TLS, or a \
+         proxy may have no server"
+    );
+    io::Error::new(io::ErrorKind::ConnectionReset, message).into()
 }
 
 async fn until_failover(sentinels: Vec<Connection>, name: String, epoch: u64) {

@@ -48,8 +48,6 @@ pub(crate) struct ScheduleArgs {
     /// The longest random pause before this replica tries to run a due slot. The replica with the shortest
     /// pause runs it.
     pub(super) jitter: Duration,
-    /// Only the leader of this election runs slots.
-    pub(super) led_by: Option<watch::Receiver<Position>>,
 }
 
 /// Runs the due slots of one schedule on this replica, until the schedule is drained or stopped.
@@ -144,7 +142,8 @@ impl Actor for ScheduleActor {
         me: ActorRef<ScheduleMsg>,
         args: ScheduleArgs,
     ) -> Result<ScheduleState, ActorProcessingErr> {
-        let leader_task = args.led_by.clone().map(|position| refresh_on_leader_change(me.clone(), position));
+        let leader_task =
+            args.settings.led_by.clone().map(|position| refresh_on_leader_change(me.clone(), position));
         let subscriber = me.clone();
         let subscription =
             roster::Subscription::start(&args.settings, move || drop(subscriber.cast(ScheduleMsg::Refresh)));
@@ -599,7 +598,7 @@ impl ScheduleState {
 
     /// Returns whether this replica leads the election of `led_by`, or `true` if there is no such election.
     fn leads(&self) -> bool {
-        let Some(position) = &self.args.led_by else { return true };
+        let Some(position) = &self.args.settings.led_by else { return true };
         matches!(*position.borrow(), Position::Leading(_))
     }
 
@@ -700,7 +699,7 @@ impl ScheduleState {
 
     /// Lets the others try the next slots first. With `led_by`, no other replica would.
     fn on_run_failed(&mut self, ledger: &Ledger) {
-        if self.args.led_by.is_none() {
+        if self.args.settings.led_by.is_none() {
             self.deference.on_failure(ledger, self.args.settings.ctx.wall_clock.time());
         }
     }

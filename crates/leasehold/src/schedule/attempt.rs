@@ -10,7 +10,9 @@ use super::{
     settings::{LONGEST_SLEEP, Settings},
     versions,
 };
-use crate::{health::WeakHealth, observe::telemetry, support::reply::Callback, term::Term};
+use crate::{
+    election::Position, health::WeakHealth, observe::telemetry, support::reply::Callback, term::Term,
+};
 use leasehold_core::{
     Fence, StoreError, Verb,
     schedule::{
@@ -201,9 +203,19 @@ pub(super) async fn run_job(
     ledger: &Ledger,
     term: &Term,
 ) -> JobEnd {
-    if let Some(health) = settings.election_health.as_ref().and_then(WeakHealth::upgrade) {
+    if let Some(health) = settings.election_health.as_ref().and_then(WeakHealth::upgrade)
+        && let Some(position) = settings.led_by.clone()
+    {
+        let leads = move || matches!(*position.borrow(), Position::Leading(_));
+        // A manual run may begin on any replica.
+        let has_led = leads();
+        let has_lost_lead = Box::new(move || has_led && !leads());
         let monitors = health.monitors();
-        term.work.lend_monitors(monitors, Callback::new(move |check| health.add_dependency(check)));
+        term.work.lend_monitors(
+            monitors,
+            Callback::new(move |check| health.add_dependency(check)),
+            has_lost_lead,
+        );
     }
 
     let Begun { slot, previous: since, attempt } = begun;

@@ -247,8 +247,8 @@ impl<P: Promise> ScheduleBuilder<P> {
     ///
     /// The resources that a run [opens](crate::Term::open) count for the election's health, like those of its
     /// worker. So a leader that cannot reach one hands the lead to a replica that is not known to have that
-    /// fault. The run stays where it is, and each of its waits for the resource still fails after a minute.
-    /// An hour after its last run, a replica forgets the resource.
+    /// fault. The run's wait for the resource then fails, so that the new leader can go on. If the lead stays,
+    /// each wait fails after a minute. An hour after its last run, a replica forgets the resource.
     ///
     /// The leader also runs all retries, and no other failure of a job ends its term. So if the job does not
     /// open its database that way, and only the leader cannot reach it, no run succeeds.
@@ -333,7 +333,6 @@ impl<P: Promise> ScheduleBuilder<P> {
             settings: settings.clone(),
             options: self.options.clone(),
             jitter: self.jitter,
-            led_by: self.led_by,
         };
         let actor = spawn_actor(&self.node, args).await?;
         Ok(Schedule {
@@ -440,6 +439,7 @@ impl<P: Promise> ScheduleBuilder<P> {
             initial_ledger: Ledger::new(definition, since),
             retry_pause: self.retry_pause,
             on_failure: self.on_failure.clone(),
+            led_by: self.led_by.clone(),
             election_health: self.election_health.clone(),
             ending: watch::Sender::new(false),
             newest_ledger: Mutex::new(None),

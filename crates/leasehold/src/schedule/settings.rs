@@ -11,6 +11,7 @@ use super::{
 };
 use crate::{
     context::Context,
+    election::Position,
     health::WeakHealth,
     observe::{event::Happening, telemetry},
     term::Term,
@@ -53,6 +54,8 @@ pub(super) struct Settings {
     /// The pause before the first retry of a failed slot; `None` for the default.
     pub(super) retry_pause: Option<Duration>,
     pub(super) on_failure: Option<FailureHook>,
+    /// Only the leader of this election runs slots.
+    pub(super) led_by: Option<watch::Receiver<Position>>,
     /// The health of the election of `led_by`, for which the resources of the runs count.
     pub(super) election_health: Option<WeakHealth>,
     /// Becomes `true` once this replica begins no more slots.

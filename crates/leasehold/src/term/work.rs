@@ -48,6 +48,8 @@ pub(crate) struct WorkState {
 struct LentMonitors {
     monitors: Arc<Monitors>,
     on_need: Callback<Check>,
+    /// Returns whether this replica led the election when the hold began, and no longer does.
+    has_lost_lead: Box<dyn Fn() -> bool + Send + Sync>,
 }
 
 impl WorkState {
@@ -94,8 +96,18 @@ impl WorkState {
     }
 
     /// Lets an election watch the resources that this hold opens from now on.
-    pub(crate) fn lend_monitors(&self, monitors: Arc<Monitors>, on_need: Callback<Check>) {
-        self.lent_monitors.get_or_init(|| Box::new(LentMonitors { monitors, on_need }));
+    pub(crate) fn lend_monitors(
+        &self,
+        monitors: Arc<Monitors>,
+        on_need: Callback<Check>,
+        has_lost_lead: Box<dyn Fn() -> bool + Send + Sync>,
+    ) {
+        self.lent_monitors.get_or_init(|| Box::new(LentMonitors { monitors, on_need, has_lost_lead }));
+    }
+
+    /// Returns whether this is a run under `led_by`, and the replica has since lost the lead.
+    pub(super) fn has_lost_lead(&self) -> bool {
+        self.lent_monitors.get().is_some_and(|lent| (lent.has_lost_lead)())
     }
 
     /// Returns what watches the work's resources, and where their checks go, if they count for an election.

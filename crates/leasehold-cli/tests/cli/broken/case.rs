@@ -121,6 +121,10 @@ impl Case {
                 _ => self.scope != Scope::AllWithNewStandby,
             };
         }
+        // A replica that cannot use the database of its entities fails to start, and so never joins.
+        if self.fault == Fault::FullAtJoin && self.work == Work::Entities {
+            return false;
+        }
         self.scope != Scope::AllWithNewStandby
             || (self.work.has_one_leader() && self.fault != Fault::FullAtJoin)
     }
@@ -146,7 +150,7 @@ impl Case {
             }
             Fault::RevokedRights => &["permission denied"],
             Fault::ReadOnly | Fault::BrieflyReadOnly => &["read-only"],
-            Fault::Full | Fault::FullAtJoin => &["too many connections", "max number of clients"],
+            Fault::Full | Fault::FullAtJoin => &["too many connections", "maxclients"],
             Fault::RefusedConnections => &["reset", "closed", "broken pipe"],
             Fault::SilentLink => &["not answer", "no answer", "timed out", "timeout"],
             Fault::FailingJob => &["the disk is full"],

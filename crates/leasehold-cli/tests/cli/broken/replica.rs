@@ -99,7 +99,6 @@ async fn network(node: &Node) -> Network {
 pub struct Replica<'a> {
     fleet: &'a Fleet,
     account: &'a Account<'a>,
-    storage: Option<Storage>,
     election: Option<Election>,
     elector: Option<Arc<LeaderElector>>,
     /// The handles that keep the work running.
@@ -107,13 +106,8 @@ pub struct Replica<'a> {
 }
 
 impl<'a> Replica<'a> {
-    /// Connects the storage of entities at once, because a process that cannot do so never joins.
-    pub async fn connect(fleet: &'a Fleet, account: &'a Account<'a>) -> Self {
-        let mut storage = None;
-        if fleet.case.work == Work::Entities {
-            storage = Some(Storage::connect(&account.url).await.unwrap());
-        }
-        Self { fleet, account, storage, election: None, elector: None, handles: Vec::new() }
+    pub const fn new(fleet: &'a Fleet, account: &'a Account<'a>) -> Self {
+        Self { fleet, account, election: None, elector: None, handles: Vec::new() }
     }
 
     pub async fn start(&mut self) {
@@ -126,7 +120,8 @@ impl<'a> Replica<'a> {
         let node = Node::builder(self.fleet.store.clone()).replica(replica).start().await.unwrap();
         self.handles.push(Box::new(node.clone()));
         let shards = node.shards(&id, case.work.lanes()).settle(SECOND);
-        if let Some(storage) = &self.storage {
+        if case.work == Work::Entities {
+            let storage = Storage::connect(&self.account.url).await.unwrap();
             let network = network(&node).await;
             let shards = Box::pin(storage.host::<Tally>(replica).serve(&network, shards)).await.unwrap();
             self.handles.push(Box::new(shards));

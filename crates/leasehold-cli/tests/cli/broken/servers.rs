@@ -113,6 +113,7 @@ impl Admin {
         let schema = Identifier::new("leasehold").unwrap();
         // No constraint refuses a doubled record, so that the check finds it.
         let tables = "CREATE ROLE app;
+            CREATE SCHEMA leasehold;
             CREATE TABLE entry (lane text, number bigint);
             CREATE TABLE progress (lane text PRIMARY KEY, last bigint);
             GRANT SELECT, INSERT, UPDATE ON entry, progress TO app";

@@ -22,7 +22,7 @@ use std::{
 };
 use tokio::{
     sync::oneshot,
-    time::{Instant, sleep},
+    time::{Instant, sleep, timeout},
 };
 
 const MIN_BACKOFF: Duration = Duration::from_millis(10);
@@ -33,6 +33,10 @@ const WARN_AFTER: Duration = Duration::from_secs(10);
 const MIN_WAIT: Duration = Duration::from_secs(2);
 /// A hold cannot hand over. If it waited for ever, one replica that is cut off would block the lease for all.
 const MAX_WAIT_OF_HOLD: Duration = Duration::from_mins(1);
+/// A caller that waits looks this often whether its hold should give up.
+const WAIT_TICK: Duration = Duration::from_secs(1);
+/// A server that has just refused a step answers a probe within this time.
+const REFUSAL_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A [`Resource`] without its types.
 pub(super) trait Adapter: Probe {
@@ -183,14 +187,23 @@ impl Link {
         }
     }
 
-    /// Warns while a caller waits. Returns when a hold has waited long enough.
-    async fn watch_long_wait(&self) {
+    /// Warns while a caller waits. Returns, with the reason, when a hold should wait no longer.
+    async fn watch_long_wait(&self) -> &'static str {
         let mut waited = Duration::ZERO;
         while self.is_elected() || waited < MAX_WAIT_OF_HOLD {
-            sleep(WARN_AFTER).await;
-            waited += WARN_AFTER;
-            self.telemetry().warn(self.mark(), "requests are waiting for a resource", &self.wait_cause());
+            sleep(WAIT_TICK).await;
+            waited += WAIT_TICK;
+            // The run keeps the schedule's lease, for which the new leader waits.
+            if self.term.work.has_lost_lead()
+                && self.monitor.as_ref().is_some_and(|monitor| monitor.is_unfit())
+            {
+                return "because the lead has moved";
+            }
+            if waited.as_secs().is_multiple_of(WARN_AFTER.as_secs()) {
+                self.telemetry().warn(self.mark(), "requests are waiting for a resource", &self.wait_cause());
+            }
         }
+        "after a minute"
     }
 
     fn wait_cause(&self) -> String {
@@ -213,10 +226,30 @@ impl Link {
         caller: TraceContext,
     ) -> Result<(), FencedError> {
         let span = self.telemetry().traces.fence_settle(self.mark(), self.term.fence(), &caller);
-        let access = Access::new(self);
-        let result = access.retry_without_limit(|| adapter.settle(&access, request)).await;
+        let access = Access::new(self.clone());
+        let result = access.retry_without_limit(|| self.try_settle(&*adapter, &access, request)).await;
         span.end_fenced("settled", result.as_ref().err());
         result
+    }
+
+    /// Makes one attempt to settle. A leader waits out a refusal that a probe meets too, as it does an outage.
+    /// Ending the term would move the work even if all replicas are refused.
+    async fn try_settle(
+        &self,
+        adapter: &dyn Adapter,
+        access: &Access,
+        request: u64,
+    ) -> Result<(), FencedError> {
+        let result = adapter.settle(access, request).await;
+        if !self.is_elected() || !matches!(result, Err(FencedError::Failed(_))) {
+            return result;
+        }
+        match timeout(REFUSAL_TIMEOUT, adapter.probe()).await {
+            Ok(Err(fault @ FencedError::Unknown(_))) => Err(fault),
+            // The fault may have ended just before the probe.
+            Ok(_) => adapter.settle(access, request).await,
+            Err(_elapsed) => result,
+        }
     }
 }
 
@@ -259,7 +292,7 @@ impl Keeping for Link {
                 biased;
                 () = self.closed() => return self.closed_error(),
                 () = halfway => "because the worker must stop",
-                () = self.watch_long_wait() => "after a minute",
+                when = self.watch_long_wait() => when,
             };
             FencedError::failed(format!("gave up waiting for {} {when}: {}", self.mark(), self.wait_cause()))
         })

@@ -153,3 +153,16 @@ async fn a_cluster_is_dialled_by_its_url() {
     database.probe().await.unwrap();
     assert_eq!(list(&cluster.nodes[other]), [1, 2]);
 }
+
+#[tokio::test]
+#[ignore = "needs Redis"]
+async fn a_full_server_is_named_as_a_cause() {
+    for server in [Redis::new(), Redis::new().password("secret")] {
+        let server = server.start().await.unwrap();
+        let mut only_client = Connection::from_url(&server.url()).unwrap();
+        let limit = ["SET", "maxclients", "1"];
+        redis::cmd("CONFIG").arg(&limit).exec_async(&mut only_client).await.unwrap();
+        let error = Database::from_url(&server.url()).unwrap().probe().await.unwrap_err().to_string();
+        assert!(error.contains("maxclients") || error.contains("max number of clients"), "{error}");
+    }
+}

@@ -267,6 +267,14 @@ async fn the_lead_moves_from_a_host_whose_runs_cannot_reach_their_database() {
     the_others_do_the_slots(LED).await;
 }
 
+/// The run has the schedule's lease, so the new leader could not begin before the run's wait has ended.
+#[tokio::test(start_paused = true)]
+async fn a_run_stops_waiting_for_its_database_when_the_lead_has_moved() {
+    let fleet = Fleet::start(AtLeastOnce::default(), |_| (), LED, 1).await;
+    sleep(LED.interval / 10 + 20 * SECOND).await;
+    assert_eq!(fleet.pass(0).await.done.len(), 1);
+}
+
 /// A host learns of the fault by its own run, so each of them may lead once.
 #[tokio::test(start_paused = true)]
 #[ignore = "takes long"]
