@@ -185,7 +185,7 @@ impl Monitor {
                 biased;
                 Some(result) = probes.next() => match result {
                     Ok(probe) => match self.fault(probe) {
-                        Some(cause) => verdict.cause = Some(cause),
+                        Some(cause) => verdict.on_fault(cause),
                         None => verdict.on_answer(),
                     },
                     Err(_elapsed) => {}
@@ -247,16 +247,28 @@ impl Verdict {
         }
     }
 
+    fn on_fault(&mut self, cause: String) {
+        let is_first = self.cause.replace(cause).is_none();
+        // A slow server may give its reason only after the verdict.
+        if is_first && self.silent_ticks >= UNFIT_AFTER_TICKS {
+            self.publish_cause();
+        }
+    }
+
     fn on_silent_tick(&mut self) {
         self.silent_ticks = self.silent_ticks.saturating_add(1);
         if self.silent_ticks == UNFIT_AFTER_TICKS {
-            let cause = self.cause.as_deref().unwrap_or("it does not answer");
-            let message = "a resource cannot be reached; this replica leads only if no other can";
-            telemetry::resource_failed(&self.mark, message, cause);
-            let why = format!("it cannot reach the resource {} ({cause})", self.mark.resource);
-            self.unfit.send_replace(Some(Unfit { why: why.into(), is_certain: true }));
+            self.publish_cause();
             self.telemetry.record_health(&self.mark, false);
         }
+    }
+
+    fn publish_cause(&self) {
+        let cause = self.cause.as_deref().unwrap_or("it does not answer");
+        let message = "a resource cannot be reached; this replica leads only if no other can";
+        telemetry::resource_failed(&self.mark, message, cause);
+        let why = format!("it cannot reach the resource {} ({cause})", self.mark.resource);
+        self.unfit.send_replace(Some(Unfit { why: why.into(), is_certain: true }));
     }
 }
 

@@ -31,8 +31,8 @@ use tokio::{
 const BRIEF_OUTAGE: Duration = Duration::from_secs(5);
 /// An outage that outlasts the time in which a replica that is broken alone hands over.
 const LONG_OUTAGE: Duration = Duration::from_secs(20);
-/// Spreads the starts of the cases, which compute more than their waits do.
-const START_INTERVAL: Duration = Duration::from_millis(150);
+/// Spreads the cases, because PostgreSQL starts a process for each of their many refused connections.
+const START_INTERVAL: Duration = Duration::from_millis(700);
 
 /// Runs the cases at once. Each has a thread, which gives it a log of its own.
 fn run_all(mut cases: Vec<Case>) {
@@ -93,19 +93,16 @@ async fn run(case: Case, servers: &Servers, journal: &Journal) -> String {
         }
     }
 
-    let is_brief = case.fault == Fault::BrieflyReadOnly;
+    journal.until_cause_is_named().await;
     let mut seconds = String::new();
-    if is_brief {
-        sleep(BRIEF_OUTAGE).await;
+    if case.fault == Fault::BrieflyReadOnly {
+        sleep(BRIEF_OUTAGE.saturating_sub(broken_at.elapsed())).await;
+    } else if case.scope == Scope::One {
+        journal.until("only b leads", || fleet.leaders().iter().all(|leader| leader == "b")).await;
+        journal.until_each_lane_has(3, Instant::now(), |record| record.replica == "b").await;
+        seconds = format!("stood still for {:.1?}, ", journal.longest_standstill(broken_at));
     } else {
-        journal.until_cause_is_named().await;
-        if case.scope == Scope::One {
-            journal.until("only b leads", || fleet.leaders().iter().all(|leader| leader == "b")).await;
-            journal.until_each_lane_has(3, Instant::now(), |record| record.replica == "b").await;
-            seconds = format!("stood still for {:.1?}, ", journal.longest_standstill(broken_at));
-        } else {
-            sleep(LONG_OUTAGE.saturating_sub(broken_at.elapsed())).await;
-        }
+        sleep(LONG_OUTAGE.saturating_sub(broken_at.elapsed())).await;
     }
 
     for account in broken {
@@ -114,7 +111,6 @@ async fn run(case: Case, servers: &Servers, journal: &Journal) -> String {
     let mended_at = Instant::now();
     // The further records leave time for a move, if the replicas notice the mend at different times.
     journal.until_each_lane_has(6, mended_at, |_| true).await;
-    journal.until_cause_is_named().await;
     let moves = journal.new_terms(&tokens);
     if case.scope != Scope::One {
         assert!(moves == 0 || !case.keeps_its_terms(), "{moves} new terms, although all were broken");

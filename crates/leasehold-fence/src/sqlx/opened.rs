@@ -86,7 +86,7 @@ impl Opened {
         let begin = || {
             let (pool, sql) = (self.pool.clone(), AssertSqlSafe(sql.clone()));
             let mut begin = CloseOnDrop::new(async move { pool.begin_with(sql).await });
-            in_time(async move { begin.wait().await })
+            in_time(&self.pool, async move { begin.wait().await })
         };
         match self.turns.take(begin).await? {
             Ok(tx) => Ok(Transaction { guard: TransactionGuard::new(tx), request, _loan: self.turns.lend() }),

@@ -30,7 +30,7 @@ impl Resource for Database {
         let statements = Statements::new(&self.schema, access.clone());
         let sql = statements.open()?;
         let raise = async {
-            let guard = self.turns.take(|| in_time(ConnectionGuard::acquire(&self.pool))).await?;
+            let guard = self.turns.take(|| in_time(&self.pool, ConnectionGuard::acquire(&self.pool))).await?;
             step::run_on(guard.map_err(step_failed)?, sql, ANSWER_TIMEOUT).await
         };
         access.own_step(self.turns.unless_stuck(access.mark(), access.opened_at(), raise).await)?;

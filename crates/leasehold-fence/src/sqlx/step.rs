@@ -17,7 +17,7 @@ use tokio::time::timeout;
 
 /// Runs a whole transaction on a connection of the pool, without waiting for a turn.
 pub(super) async fn run(pool: &PgPool, turns: &Turns, sql: String) -> Result<(), FencedError> {
-    let guard = in_time(ConnectionGuard::acquire(pool)).await?.map_err(step_failed)?;
+    let guard = in_time(pool, ConnectionGuard::acquire(pool)).await?.map_err(step_failed)?;
     turns.on_served();
     run_on(guard, sql, ANSWER_TIMEOUT).await
 }

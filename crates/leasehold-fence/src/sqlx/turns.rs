@@ -1,16 +1,24 @@
 //! The [`Turns`] of a pool of sqlx.
 
-use crate::postgres::{
-    outage::{self, ANSWER_TIMEOUT},
-    turns::{Turns, Unserved},
+use super::error::step_failed;
+use crate::{
+    postgres::{
+        outage::{self, ANSWER_TIMEOUT},
+        turns::{Turns, Unserved},
+    },
+    probe::as_no_answer,
 };
-use leasehold_core::sync::lock;
-use sqlx::PgPool;
+use leasehold_core::{FencedError, sync::lock};
+use sqlx::{ConnectOptions, Connection, PgPool};
 use std::{
     collections::BTreeMap,
     sync::{Arc, Mutex, Weak},
+    time::Duration,
 };
 use tokio::time::timeout;
+
+/// How long a caller that is late already may wait to learn the cause.
+const CAUSE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Each term may wrap the same pool in a new `Database`, so the turns belong to the pool. The key is the
 /// address of its options, which all its clones share.
@@ -31,10 +39,24 @@ pub(super) fn of(pool: &PgPool) -> Arc<Turns> {
 
 /// Limits a wait for the pool. The inner result has any error but the pool's own timeout.
 pub(super) async fn in_time<T>(
+    pool: &PgPool,
     acquire: impl Future<Output = sqlx::Result<T>>,
 ) -> Result<sqlx::Result<T>, Unserved> {
     match timeout(ANSWER_TIMEOUT, acquire).await {
-        Ok(Err(sqlx::Error::PoolTimedOut)) | Err(_) => Err(Unserved::Late(outage::no_connection())),
+        Ok(Err(sqlx::Error::PoolTimedOut)) | Err(_) => Err(Unserved::Late(Box::pin(why_late(pool)).await)),
         Ok(result) => Ok(result),
+    }
+}
+
+/// Returns why a pool has given no connection. sqlx hides that the server is full, and a hold has no probes that
+/// would show it. So if the pool has room, this tries a connection of its own.
+async fn why_late(pool: &PgPool) -> FencedError {
+    if pool.size() >= pool.options().get_max_connections() {
+        return outage::no_connection();
+    }
+    let connect = async { pool.connect_options().connect().await?.close().await };
+    match timeout(CAUSE_TIMEOUT, connect).await {
+        Ok(Err(error)) => as_no_answer(step_failed(error)),
+        _ => outage::no_connection(),
     }
 }
