@@ -92,8 +92,11 @@ impl Opened {
             Ok(tx) => Ok(Transaction { guard: TransactionGuard::new(tx), request, _loan: self.turns.lend() }),
             Err(error) => {
                 if code(&error).is_some_and(|state| state.code().starts_with(INVALID_STATE_CLASS)) {
-                    // sqlx has put that session back into the pool. A step closes such a session.
-                    Box::pin(step::run(&self.pool, &self.turns, CHECK_WRITABLE.to_owned())).await?;
+                    // sqlx has put that session back into the pool. A step closes such a session. The pool
+                    // lends its sessions in turn, so a single step could get a good one each time.
+                    for _ in 0..self.pool.size().max(1) {
+                        Box::pin(step::run(&self.pool, &self.turns, CHECK_WRITABLE.to_owned())).await?;
+                    }
                 }
                 Err(step_failed(error))
             }
