@@ -87,7 +87,7 @@ impl Opened {
         let begin = || {
             let (pool, sql) = (self.pool.clone(), AssertSqlSafe(sql.clone()));
             let mut begin = CloseOnDrop::new(async move { pool.begin_with(sql).await });
-            in_time(async move { begin.wait().await })
+            in_time(&self.pool, async move { begin.wait().await })
         };
         match self.turns.take(begin).await? {
             Ok(tx) => Ok(Transaction { guard: TransactionGuard::new(tx), request, _loan: self.turns.lend() }),
@@ -104,7 +104,9 @@ impl Opened {
     /// rotation, so this checks each once. A step closes a session that fails.
     async fn close_unusable_sessions(&self) {
         for _ in 0..self.pool.size() {
-            let Ok(Ok(guard)) = in_time(ConnectionGuard::acquire(&self.pool)).await else { return };
+            let Ok(Ok(guard)) = in_time(&self.pool, ConnectionGuard::acquire(&self.pool)).await else {
+                return;
+            };
             let _ = step::run_on(guard, CHECK_WRITABLE.to_owned(), PROBE_TIMEOUT).await;
         }
     }

@@ -179,3 +179,16 @@ async fn a_cluster_is_followed_after_the_only_node_of_its_url_has_died() {
     cluster.nodes[heir].cli(&["CLUSTER", "BUMPEPOCH"]);
     eventually("a write at the new owner", async || set.exec_async(&mut connection).await.is_ok()).await;
 }
+
+#[tokio::test]
+#[ignore = "needs Redis"]
+async fn a_full_server_is_named_as_a_cause() {
+    for server in [Redis::new(), Redis::new().password("secret")] {
+        let server = server.start().await.unwrap();
+        let mut only_client = Connection::from_url(&server.url()).unwrap();
+        let limit = ["SET", "maxclients", "1"];
+        redis::cmd("CONFIG").arg(&limit).exec_async(&mut only_client).await.unwrap();
+        let error = Database::from_url(&server.url()).unwrap().probe().await.unwrap_err().to_string();
+        assert!(error.contains("maxclients") || error.contains("max number of clients"), "{error}");
+    }
+}
