@@ -7,8 +7,8 @@
 //! The mark is stored in the resource. The type [`Mark`] is only the key that identifies it.
 
 use crate::{
-    Fence, Grant, LeaseName, Lost, NameError, Permit, ResourceName, Stale, causes,
-    contract::error::Explained, refusals::ListenerId,
+    Fence, Grant, LeaseName, Lost, NameError, Permit, ResourceName, Stale, causes, error::Explained,
+    refusals::ListenerId,
 };
 use std::{error::Error, fmt, sync::Arc, time::Duration};
 

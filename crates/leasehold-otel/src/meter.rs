@@ -147,7 +147,7 @@ impl Meter {
                 catalogue.worker_stop_duration.record(took.as_secs_f64(), &[self.label(lease)]);
             }
             Measurement::WorkerFailure { lease, .. } => {
-                catalogue.worker_failures.add(1, &[self.label(lease)])
+                catalogue.worker_failures.add(1, &[self.label(lease)]);
             }
             Measurement::Obstructed { lease, replica, by, .. } => {
                 self.positions.set_obstacle((lease, replica), *by);

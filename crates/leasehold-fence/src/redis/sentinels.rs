@@ -14,6 +14,8 @@ use tokio::{
 /// How long the other sentinels may take after the first has answered.
 const STRAGGLER_TIMEOUT: Duration = Duration::from_millis(250);
 
+type Fields = HashMap<String, String>;
+
 pub(super) struct Primary {
     pub(super) host: Host,
     pub(super) epoch: u64,
@@ -53,8 +55,7 @@ where
 async fn ask(mut sentinel: impl ConnectionLike, name: String) -> RedisResult<Primary> {
     let mut query = redis::pipe();
     query.cmd("SENTINEL").arg("MASTERS").cmd("SENTINEL").arg("GET-MASTER-ADDR-BY-NAME").arg(&name);
-    let (primaries, address): (Vec<HashMap<String, String>>, Option<(String, u16)>) =
-        query.query_async(&mut sentinel).await?;
+    let (primaries, address): (Vec<Fields>, Option<(String, u16)>) = query.query_async(&mut sentinel).await?;
     let (Some(fields), Some((host, port))) =
         (primaries.iter().find(|fields| fields.get("name") == Some(&name)), address)
     else {

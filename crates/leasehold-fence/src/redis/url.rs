@@ -80,10 +80,9 @@ impl Url {
             _ => return refuse(FORMS),
         };
 
-        let database = parameters.take("db");
-        let (Ok(database), None) =
-            (database.as_deref().or(segments.next()).unwrap_or("0").parse(), segments.next())
-        else {
+        let in_path = segments.next();
+        let database = parameters.take("db").as_deref().or(in_path).unwrap_or("0").parse();
+        let (Ok(database), None) = (database, segments.next()) else {
             return refuse("a database must be one number, as in redis://HOST:PORT/0");
         };
         if database != 0 && matches!(topology, Topology::Cluster(_)) {

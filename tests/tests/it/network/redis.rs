@@ -117,14 +117,14 @@ fn service_goes_on_without(lab: &Lab, sentinels: &Sentinels<'_>, hosts: &[&str])
 #[test]
 fn extended_real_deadline_the_loss_of_all_sentinels_costs_no_lease() {
     lab::run(|lab| {
-        service_goes_on_without(lab, &Sentinels::start_apart(lab, &SERVERS, &SENTINELS), &SENTINELS)
+        service_goes_on_without(lab, &Sentinels::start_apart(lab, &SERVERS, &SENTINELS), &SENTINELS);
     });
 }
 
 #[test]
 fn extended_real_deadline_the_loss_of_all_replicas_costs_no_lease() {
     lab::run(|lab| {
-        service_goes_on_without(lab, &Sentinels::start_apart(lab, &SERVERS, &SENTINELS), &SERVERS[1..])
+        service_goes_on_without(lab, &Sentinels::start_apart(lab, &SERVERS, &SENTINELS), &SERVERS[1..]);
     });
 }
 

@@ -14,6 +14,7 @@ const TTL: Duration = Duration::from_secs(10);
 
 /// What reaches the store or a candidate.
 #[derive(Clone)]
+#[allow(clippy::large_enum_variant, reason = "most deliveries are events")]
 enum Delivery {
     ToStore(Request),
     To(usize, Event),
