@@ -617,7 +617,7 @@ impl ScheduleState {
         let lease = Lease::with(node, name, self.args.options.clone());
         let lag = match &self.cached_ledger {
             Some(StoredLedger { ledger, .. }) if takes_new_slot(ledger, lane) => {
-                self.deference.next_lag(ledger, self.args.settings.ctx.wall_clock.time())
+                self.deference.next_lag(ledger, self.args.jitter, self.args.settings.ctx.wall_clock.time())
             }
             _ => Duration::ZERO,
         };

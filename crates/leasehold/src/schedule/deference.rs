@@ -65,20 +65,20 @@ impl Deference {
         {
             return wait.saturating_sub(ended_at.elapsed());
         }
-        // The whole wait stays below the interval, and below the time after which a slot is missed.
-        let jitter = jitter.min(interval(timetable, slot) / 4).min(LATE / 2);
-        (jitter + wait).saturating_sub(slot.since(time))
+        (capped_jitter(timetable, slot, jitter) + wait).saturating_sub(slot.since(time))
     }
 
     /// Returns the lag of an attempt at the next new slot. It outlasts a success for as long as the runs
     /// follow each other too closely to make up for the wait.
-    pub(super) fn next_lag(&mut self, ledger: &Ledger, time: SystemTime) -> Duration {
+    pub(super) fn next_lag(&mut self, ledger: &Ledger, jitter: Duration, time: SystemTime) -> Duration {
         let timetable = &ledger.definition.timetable;
         let Some(slot) = timetable.next(ledger.through) else { return Duration::ZERO };
         if self.failure.is_some() {
-            self.lag = head_start(timetable, slot);
+            self.lag = capped_jitter(timetable, slot, jitter) + head_start(timetable, slot);
         }
-        self.lag = self.lag.min(slot.since(time));
+        // With a longer lag, the attempt would not see the slot for which it is made, and be repeated at once.
+        let latest = timetable.latest(ledger.through, Slot::at(time)).unwrap_or(slot);
+        self.lag = self.lag.min(latest.since(time));
         self.lag
     }
 }
@@ -86,6 +86,11 @@ impl Deference {
 /// Returns the time from `slot` to the next one.
 fn interval(timetable: &Timetable, slot: Slot) -> Duration {
     timetable.next(slot).map_or(Duration::MAX, |next| next.until(slot.time()))
+}
+
+/// Keeps the whole wait below the interval, and below the time after which a slot is missed.
+fn capped_jitter(timetable: &Timetable, slot: Slot, jitter: Duration) -> Duration {
+    jitter.min(interval(timetable, slot) / 4).min(LATE / 2)
 }
 
 /// Returns the longest head start that the other replicas get for `slot`.

@@ -293,3 +293,42 @@ async fn the_lead_comes_to_rest_if_no_host_reaches_the_database() {
     })
     .await;
 }
+
+/// The run of minute 1 fails at 2:30 and pauses the schedule, with minute 2 queued.
+#[tokio::test(start_paused = true)]
+async fn a_schedule_that_a_failure_has_paused_beside_a_backlog_does_not_spin() {
+    let stage = Stage::new();
+    // Without any latency, a loop would never let the paused clock advance.
+    stage.faults.always(leasehold::store::Verb::Acquire, leasehold_testkit::Fault::Slow(MS));
+    let node = stage.node("a").await;
+    let schedule = super::minutely(&node, AtMostOnce).overlap(Overlap::Queue).pause_after(1);
+    let job = async |_: Run| {
+        sleep(90 * SECOND).await;
+        Err::<(), BoxError>("broken".into())
+    };
+    let _schedule = schedule.run(job).await.unwrap();
+    sleep(175 * SECOND).await;
+    let before = stage.faults.count(leasehold::store::Verb::Acquire);
+    sleep(10 * SECOND).await;
+    let acquired = stage.faults.count(leasehold::store::Verb::Acquire) - before;
+    assert!(acquired <= 2, "the lease was acquired {acquired} times for one skipped slot");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_lone_replica_loses_no_slot_by_waiting_out_a_long_jitter() {
+    let stage = Stage::new();
+    let node = stage.node("a").await;
+    let (tried_tx, tried) = std::sync::mpsc::channel();
+    let job = move |run: Run| {
+        tried_tx.send(run.slot()).unwrap();
+        async {
+            sleep(52 * SECOND).await;
+            Err::<(), BoxError>("broken".into())
+        }
+    };
+    let _schedule = super::minutely(&node, AtMostOnce).jitter(9 * SECOND).run(job).await.unwrap();
+    sleep(20 * 60 * SECOND + 30 * SECOND).await;
+    // The first run begins within its jitter, so it may overlap the second slot.
+    let count = tried.try_iter().count();
+    assert!(count >= 19, "{count} of 20 slots were tried");
+}
