@@ -156,8 +156,17 @@ fn a_failure_adds_no_field_because_the_first_release_refuses_unknown_ones() {
 fn a_stored_error_is_one_short_line_without_passwords() {
     let stored = |error: &str| WorkFailure::new(error).error.unwrap();
     assert_eq!(&*stored("a\0b\n\x1b[2J\n"), "a b  [2J");
-    assert_eq!(*stored(&"🦀".repeat(1000)), "🦀".repeat(99) + "…");
+    assert_eq!(*stored(&"🦀".repeat(1000)), "🦀".repeat(66) + "...");
     let cut_in_password = format!("{} postgres://me:hunter2hunter2@db/shop", "x".repeat(375));
     assert!(!stored(&cut_in_password).contains("hunter"));
     assert_eq!(WorkFailure::new(" \n").error, None);
+}
+
+/// A database whose encoding lacks a character of the error would refuse the release.
+#[test]
+fn an_error_is_stored_as_ascii_and_read_as_it_was_written() {
+    let error = "Größe 100%25 über 🦀";
+    let text = after_term(&Lease::default(), &failed(error)).to_text();
+    assert!(text.is_ascii(), "{text}");
+    assert_eq!(Lease::from_text(&text).unwrap().predecessor.failure().unwrap().error.as_deref(), Some(error));
 }

@@ -1,11 +1,16 @@
 //! [`WorkFailure`], which tells operators why the work of a term has failed.
 
 use crate::name::masked;
+use percent_encoding::{AsciiSet, CONTROLS, percent_decode_str, utf8_percent_encode};
 use std::sync::Arc;
 
-/// How much of an error is stored, in bytes. Escaping can double that for each layer of JSON, and the result
-/// must fit beside the largest note in an object of Kubernetes, and in a notification of PostgreSQL.
-const MAX_ERROR_BYTES: usize = 400;
+/// How much room an error may take in one layer of JSON, in bytes. It must fit beside the largest note in an
+/// object of Kubernetes, and in a notification of PostgreSQL.
+const MAX_STORED_BYTES: usize = 800;
+const ELLIPSIS: &str = "...";
+/// These and all characters beyond ASCII are stored percent-encoded, because a database whose encoding lacks
+/// one of them would refuse the release.
+const ENCODED: &AsciiSet = &CONTROLS.add(b'%');
 
 /// The failure of a term's work, as [`Predecessor::failure`](crate::Predecessor::failure) returns it. It is
 /// for people to read, and no decision depends on it.
@@ -28,9 +33,13 @@ impl WorkFailure {
     pub fn new(error: &str) -> Self {
         // Mask first, because a password is not recognized in an address that is cut off.
         let mut line = masked(error).replace(char::is_control, " ");
-        if line.len() > MAX_ERROR_BYTES {
-            line.truncate(line.floor_char_boundary(MAX_ERROR_BYTES - '…'.len_utf8()));
-            line.push('…');
+        if line.chars().map(stored_bytes).sum::<usize>() > MAX_STORED_BYTES {
+            let mut used = ELLIPSIS.chars().map(stored_bytes).sum::<usize>();
+            let has_room = |character: &char| {
+                used += stored_bytes(*character);
+                used <= MAX_STORED_BYTES
+            };
+            line = line.chars().take_while(has_room).chain(ELLIPSIS.chars()).collect();
         }
         Self::from_parts(1, line.trim())
     }
@@ -41,12 +50,18 @@ impl WorkFailure {
 
     /// Returns the stored form, such as `failures=3;error=no such table`.
     pub(crate) fn to_text(&self) -> String {
-        format!("failures={};error={}", self.in_a_row, self.error.as_deref().unwrap_or_default())
+        let error = utf8_percent_encode(self.error.as_deref().unwrap_or_default(), ENCODED);
+        format!("failures={};error={error}", self.in_a_row)
     }
 
     /// Parses the stored form, and returns `None` for any other text.
     pub(crate) fn from_text(text: &str) -> Option<Self> {
         let (in_a_row, error) = text.strip_prefix("failures=")?.split_once(";error=")?;
-        Some(Self::from_parts(in_a_row.parse().ok()?, error))
+        Some(Self::from_parts(in_a_row.parse().ok()?, &percent_decode_str(error).decode_utf8_lossy()))
     }
+}
+
+/// Returns the most room that a character can take, once it is encoded or escaped.
+const fn stored_bytes(character: char) -> usize {
+    if character.is_ascii() && character != '%' { 2 } else { 3 * character.len_utf8() }
 }

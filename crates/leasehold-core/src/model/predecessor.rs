@@ -74,7 +74,7 @@ pub enum WorkEnd {
     Finished,
     /// The work returned an error, or panicked.
     ///
-    /// The first 400 bytes of the error are stored with the lease until the next term that works has ended,
+    /// Up to 400 bytes of the error are stored with the lease until the next term that works has ended,
     /// and `leasehold status` and the console show them. Everyone who can read the store can read that text.
     /// Passwords in addresses are masked, but keep other secrets and personal data out of your errors.
     Failed,

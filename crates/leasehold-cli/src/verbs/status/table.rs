@@ -5,6 +5,9 @@ use crate::escape;
 use std::time::Duration;
 use unicode_width::UnicodeWidthStr;
 
+/// One long error would widen its column for all rows. `--json` has the rest.
+const MAX_FAILURE_CHARS: usize = 160;
+
 /// The number of spaces between two columns.
 pub(crate) const COLUMN_GAP: usize = 2;
 
@@ -82,7 +85,10 @@ fn cells(row: &Row) -> [String; HEADINGS.len()] {
             format!("{} {fence} by {by}: {reason}", row.predecessor.past.fate)
         }
         (Some(fence), ..) => {
-            let details = row.predecessor.failure.as_ref().map(Failure::details).unwrap_or_default();
+            let mut details = row.predecessor.failure.as_ref().map(Failure::details).unwrap_or_default();
+            if let Some((end, _)) = details.char_indices().nth(MAX_FAILURE_CHARS) {
+                details.replace_range(end.., "…");
+            }
             format!("{} {fence}{details}", row.predecessor.shown_fate())
         }
         (None, ..) => "none".to_owned(),
