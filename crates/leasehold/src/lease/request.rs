@@ -248,7 +248,10 @@ impl Request {
     fn is_lost_to_contention(&self, answer: &Acquire, progress_timeout: Duration) -> bool {
         let is_recent =
             |seen_at| seen_at > self.sent_at && self.acquisition.ctx.now().since(seen_at) < progress_timeout;
-        matches!(answer, Acquire::Unknown(error) if matches!(error.kind(), StoreErrorKind::TimedOut(_)))
+        // Soon after a refused connection, a timeout is reported as an unreachable store.
+        let is_timeout =
+            |kind: &StoreErrorKind| matches!(kind, StoreErrorKind::TimedOut(_) | StoreErrorKind::Unreachable);
+        matches!(answer, Acquire::Unknown(error) if is_timeout(error.kind()))
             && self.contention.seen_at.is_some_and(is_recent)
     }
 
