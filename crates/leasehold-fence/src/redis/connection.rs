@@ -207,7 +207,16 @@ async fn connect(client: &Client) -> RedisResult<MultiplexedConnection> {
     let config = AsyncConnectionConfig::new()
         .set_connection_timeout(Some(CONNECT_TIMEOUT))
         .set_response_timeout(Some(RESPONSE_TIMEOUT));
-    client.get_multiplexed_async_connection_with_config(&config).await.map_err(explain_hang_up)
+    let mut connection =
+        client.get_multiplexed_async_connection_with_config(&config).await.map_err(explain_hang_up)?;
+    // A server that wants a password says so for a short request, but only hangs up on a script.
+    if client.get_connection_info().redis_settings().password().is_none()
+        && let Err(error) = ::redis::cmd("PING").exec_async(&mut connection).await
+        && error.code().is_none_or(|code| code == "NOAUTH")
+    {
+        return Err(explain_hang_up(error));
+    }
+    Ok(connection)
 }
 
 /// A full server says so and hangs up, but the client reports only the hang-up.

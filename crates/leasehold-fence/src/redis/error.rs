@@ -84,6 +84,7 @@ impl ServerError {
                 "; the mark and the data need the same hash tag: store the data of resource prices at keys \
                  such as {prices}:all"
             }
+            "NOAUTH" | "WRONGPASS" => "; check the user and the password of the connection",
             _ if is_access_denied(message) => DENIED_ADVICE,
             _ => "",
         };

@@ -15,8 +15,7 @@ const STORE_PARAMETERS: &str = "prefix wait wait_timeout session_poll timeout re
 /// The pauses between the retries of a Cluster's client. By default, they grow to minutes.
 const MIN_RETRY_MILLIS: u64 = 50;
 const MAX_RETRY_MILLIS: u64 = 1_000;
-const FORMS: &str =
-    "write redis://HOST:PORT/DB, redis+sentinel://HOST,HOST/NAME/DB or redis+cluster://HOST,HOST";
+const FORMS: &str = "the URL of a Redis resource must be redis://HOST:PORT/DB, redis+sentinel://HOST,HOST/NAME/DB or redis+cluster://HOST,HOST";
 
 pub(super) struct Url {
     pub(super) topology: Topology,
@@ -180,8 +179,8 @@ mod tests {
     #[test]
     fn a_mistake_is_named_without_the_password() {
         for (url, problem) in [
-            ("localhost:6379", "write redis://"),
-            ("postgres://app:sesame@db", "write redis://"),
+            ("localhost:6379", "must be redis://"),
+            ("postgres://app:sesame@db", "must be redis://"),
             ("redis://:sesame@a,b", "redis+sentinel://"),
             ("redis+sentinel://:sesame@a,b", "/NAME"),
             ("redis://:ses/sesame@a", "%2F"),

@@ -91,6 +91,23 @@ async fn a_refused_login_is_waited_out_unless_it_has_never_worked() {
     assert_eq!(list(&server), [2]);
 }
 
+#[tokio::test]
+#[ignore = "needs Redis"]
+async fn a_missing_or_wrong_password_fails_at_once_and_is_named() {
+    let server = Redis::new().password("sesame").start().await.unwrap();
+    let holder = Holder::with_token(1).await;
+    for (number, login) in ["", ":seasme@", "app:seasme@"].into_iter().enumerate() {
+        let database = Database::from_url(&format!("redis://{login}{}", server.addr())).unwrap();
+        let Err(FencedError::Failed(cause)) =
+            within(holder.term().open(&format!("d{number}"), database)).await
+        else {
+            panic!("the login {login:?} did not fail");
+        };
+        let text = cause.to_string().to_lowercase();
+        assert!(text.contains("password") && !text.contains("grant") && !text.contains("seasme"), "{text}");
+    }
+}
+
 /// The proxy stands for an endpoint, whose open connections stay with the former primary.
 #[tokio::test]
 #[ignore = "needs Redis"]
