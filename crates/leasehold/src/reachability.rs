@@ -148,6 +148,11 @@ impl Monitor {
         self.check.borrow().is_some()
     }
 
+    /// Returns why this resource makes the replica unfit.
+    pub(crate) fn unfit_reason(&self) -> Option<String> {
+        self.check.borrow().as_ref().map(|unfit| unfit.why.to_string())
+    }
+
     pub(crate) fn on_answer(&self) {
         self.has_answered.store(true, Relaxed);
         *lock(&self.failures) = None;

@@ -209,6 +209,8 @@ impl Link {
     fn wait_cause(&self) -> String {
         lock(&self.last_failure)
             .clone()
+            // A pool can keep a request waiting, and tell only a probe why.
+            .or_else(|| self.monitor.as_ref()?.unfit_reason())
             .unwrap_or_else(|| "it does not answer, or its pool is busy".to_owned())
     }
 

@@ -25,6 +25,8 @@ pub(super) enum Fault {
     LosesAnswers,
     /// Our own steps fail at once, and probes succeed.
     Denies,
+    /// Requests wait for a connection, and only a probe learns why there is none.
+    Full,
 }
 
 #[derive(Default)]
@@ -82,7 +84,7 @@ impl Device {
     async fn reach(&self) -> Result<(), FencedError> {
         match self.fault() {
             Fault::Refuses => return Err(FencedError::unknown("connection refused")),
-            Fault::Silent => pending().await,
+            Fault::Silent | Fault::Full => pending().await,
             Fault::Slow(latency) => sleep(latency).await,
             Fault::None | Fault::LosesAnswers | Fault::Denies => sleep(MS).await,
         }
@@ -109,6 +111,9 @@ impl Resource for Device {
     }
 
     async fn probe(&self) -> Result<(), FencedError> {
+        if self.fault() == Fault::Full {
+            return Err(FencedError::unknown("too many connections"));
+        }
         self.reach().await
     }
 }

@@ -308,3 +308,21 @@ async fn own_steps_that_fail_on_all_members_or_only_briefly_move_no_shard() {
         assert_eq!(terms(&members), terms_before);
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_wait_that_is_given_up_names_the_cause_that_the_probes_have_found() {
+    let stage = Stage::new();
+    let device = Device::default();
+    device.set_fault(Fault::Full);
+    let (error_tx, mut error_rx) = tokio::sync::mpsc::unbounded_channel();
+    let work = move |term| {
+        let (device, error_tx) = (device.clone(), error_tx.clone());
+        async move { error_tx.send(count(term, device).await.unwrap_err()) }
+    };
+    let first = stage.node("a").await.election("l").lead(work).await.unwrap();
+    leads(&first).await;
+    let work = |term| count(term, Device::default());
+    let _second = stage.node("b").await.election("l").lead(work).await.unwrap();
+    let error = error_rx.recv().await.unwrap().to_string();
+    assert!(error.contains("gave up waiting") && error.contains("too many connections"), "{error}");
+}
