@@ -184,7 +184,7 @@ fn parse_config(url: Option<String>) -> Result<Config, Exit> {
     let scheme = url.split_once(':').map_or("", |(scheme, _)| scheme);
     if !Config::SCHEMES.contains(&scheme) {
         say::note(format_args!(
-            "{} needs no schema: --print-sql is for postgres:// stores",
+            "{} needs no schema: --print-sql is for postgres:// stores; name one with --store",
             config::redacted(&url)
         ));
         return Err(Exit::Usage);

@@ -419,7 +419,7 @@ fn problems(row: &Row) -> Vec<String> {
     let Row { group, replicas, paused, failing, .. } = row;
     let mut lines = Vec::new();
     for FailingShard { shard, failure } in failing.iter().take(MAX_LISTED_SHARDS) {
-        lines.push(format!("shard {shard} of {group} has failed{}", failure.details()));
+        lines.push(format!("a recent term of shard {shard} of {group} has failed{}", failure.details()));
     }
     if failing.len() > MAX_LISTED_SHARDS {
         let omitted = failing.len() - MAX_LISTED_SHARDS;
