@@ -527,8 +527,8 @@ impl Lease {
     /// * If the holder seems to have [missed its renewal](crate::store::LeaseStore::is_overdue), the call
     ///   waits up to the lease's ttl for the lease to expire.
     /// * If the store's response is lost, the call retries for up to 5 s to learn whether it got the lease.
-    /// * If the store stands still, the node may hold the call back for the progress timeout and 5 s more,
-    ///   before it sends the request.
+    /// * If the store stands still, the node may hold the call back for the progress timeout before it
+    ///   sends the request, and an exclusive call for 5 s more.
     pub const fn try_once(self) -> Self {
         self.wait(Duration::ZERO)
     }

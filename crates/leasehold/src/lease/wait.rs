@@ -41,8 +41,8 @@ const MIN_PROGRESS_TIMEOUT: Duration = Duration::from_secs(2);
 const TRY_TIMEOUT_FACTOR: u32 = 2;
 /// Even in a lasting overload, a try or a short wait stays in the backlog for this long.
 const MIN_BACKLOG_STAY: Duration = Duration::from_millis(500);
-/// A try that was sent has this much more time to learn its outcome. One that the node has held back should
-/// survive the same stalls.
+/// An exclusive try that was sent has this much more time to learn its outcome. One that the node has held back
+/// should survive the same stalls.
 const EXTRA_STAY_OF_TRY: Duration = Duration::from_secs(5);
 /// How often a lease whose renewal seems overdue is requested, to find out whether its holder is alive.
 const OVERDUE_POLL_INTERVAL: Duration = Duration::from_secs(2);
@@ -251,7 +251,8 @@ impl Wait {
 
     /// Returns how long a try or a short wait stays in the backlog while the store stands still.
     fn longest_stay(&self) -> Duration {
-        let extra = if self.patience == Patience::Try { EXTRA_STAY_OF_TRY } else { Duration::ZERO };
+        let is_exclusive_try = self.patience == Patience::Try && self.access == Access::Exclusive;
+        let extra = if is_exclusive_try { EXTRA_STAY_OF_TRY } else { Duration::ZERO };
         self.progress_timeout + extra
     }
 
