@@ -28,7 +28,7 @@ fn shell(store: &Store, script: &str) -> Command {
 fn a_former_holder_that_comes_to_the_check_leaves_the_report_alone() {
     let store = store_with(&[
         ("upload-report.sh", "echo $LEASEHOLD_FENCE > report"),
-        ("job", &block(&page("guide/fences"), "leasehold fence check reports")),
+        ("job", &block(&page("guide/adapters"), "leasehold fence check reports")),
     ]);
     succeeds(&mut shell(&store, "leasehold run job -- job && leasehold run job -- job"));
     exits(&mut shell(&store, "LEASEHOLD_NAME=job LEASEHOLD_FENCE=1 job"), 77, "reports");
