@@ -15,6 +15,7 @@
 //! * Time: [`Clock`] and [`Moment`]; [`Timing`], the checked durations of a lease; [`Stalls`] of a runtime;
 //!   [`backoff`].
 //! * [`fenced`]: fencing token checks for resources. [`resource`]: what a term can open.
+//! * [`feed`]: what a consumer reads.
 //! * [`handoff`]: the handoff protocol. [`schedule`]: the times at which a job is due, and which have run.
 
 #[doc(hidden)]
@@ -22,6 +23,7 @@ mod compat;
 mod contract;
 pub mod driver;
 pub mod driver_store;
+pub mod feed;
 pub mod fenced;
 #[doc(hidden)]
 pub mod forget;

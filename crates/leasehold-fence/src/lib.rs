@@ -9,6 +9,9 @@
 //! A term *opens* a `Database` of PostgreSQL, Redis or SQLite, and then reads and writes through the result.
 //! That also shuts former holders out before the first read, and settles each write whose answer is lost.
 //!
+//! A `leasehold::feed::Consumer` keeps its offsets in a `Database` of PostgreSQL or SQLite, and `redis::Stream`
+//! is a source for it.
+//!
 //! # Examples
 //! ```
 //! # #[tokio::main(flavor = "current_thread")]

@@ -94,6 +94,7 @@ pub(crate) mod once;
 mod opened;
 pub(crate) mod outage;
 mod pool;
+pub(crate) mod progress;
 pub(crate) mod refused;
 pub(crate) mod statements;
 pub(crate) mod trigger;
@@ -120,9 +121,9 @@ pub(crate) const HAS_RAISED_COLUMN: usize = 1;
 
 /// Returns the SQL that installs fencing in an existing schema, such as the lease store's `leasehold`.
 ///
-/// The SQL creates the tables of fence marks and slot marks, and the functions that check fencing tokens. It
-/// keeps existing marks, and replaces the functions of earlier releases. [`install_marks`] and
-/// `leasehold doctor --migrate` both run it.
+/// The SQL creates the tables of fence marks, of slot marks and of the offsets of consumers, and the functions
+/// that check fencing tokens. It keeps existing rows, and replaces the functions of earlier releases.
+/// [`install_marks`] and `leasehold doctor --migrate` both run it.
 ///
 /// Marks are raised with the rights of the role that creates the functions, so that other roles cannot lower
 /// a mark.
@@ -131,15 +132,17 @@ pub fn marks_sql(schema: &Identifier) -> String {
     install::objects(&schema.to_string())
 }
 
-/// Returns the statements that allow a role to write with fence checks, and to mark slots. `role` is quoted
-/// here, so pass it unquoted.
+/// Returns the statements that allow a role to write with fence checks, to mark slots, and to keep the
+/// offsets of consumers. `role` is quoted here, so pass it unquoted.
 #[must_use]
 pub fn grants_sql(schema: &Identifier, role: &str) -> String {
     let role = format!("\"{}\"", role.replace('"', "\"\""));
     format!(
         "GRANT USAGE ON SCHEMA {schema} TO {role};\n\
          GRANT EXECUTE ON FUNCTION {schema}.fenced(text, text, bigint) TO {role};\n\
-         GRANT SELECT, INSERT, DELETE ON {schema}.slot_mark TO {role};\n"
+         GRANT SELECT, INSERT, DELETE ON {schema}.slot_mark TO {role};\n\
+         {}",
+        progress::grant(&schema.to_string(), &role)
     )
 }
 

@@ -42,6 +42,7 @@ mod requests;
 mod retire;
 mod script;
 mod sentinels;
+mod stream;
 mod url;
 
 pub use connection::Connection;
@@ -49,6 +50,7 @@ pub use database::Database;
 pub use opened::Opened;
 pub use retire::retire;
 pub use script::FencedScript;
+pub use stream::{Entry, Stream};
 
 use crate::{deadline, refusal};
 use ::redis::{Cmd, ToRedisArgs, Value, aio::ConnectionLike};

@@ -36,6 +36,7 @@
 mod marks;
 mod once;
 mod opened;
+mod progress;
 mod work;
 
 pub use marks::{accept, retire, write};

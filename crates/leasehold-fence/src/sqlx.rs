@@ -34,6 +34,7 @@ mod error;
 mod lock;
 mod once;
 mod opened;
+mod progress;
 mod resource;
 mod step;
 mod transaction;
@@ -47,7 +48,11 @@ pub use opened::{Opened, Transaction};
 use crate::{
     Retirement, keep,
     postgres::{
-        HAS_RAISED_COLUMN, SCHEMA, idle, install, refused::Report, retire_sql, trigger::present_sql,
+        HAS_RAISED_COLUMN, SCHEMA, idle, install,
+        progress::{HAS_PROGRESS_TABLE, create_progress_if_allowed},
+        refused::Report,
+        retire_sql,
+        trigger::present_sql,
         turns::Turns,
     },
 };
@@ -102,12 +107,12 @@ impl Database {
         self
     }
 
-    /// Creates the schema, tables and functions that [`Self::write`] and [`Self::exactly_once`] need, unless
-    /// they exist, and replaces outdated functions. Any number of processes may call this at once.
+    /// Creates the schema, tables and functions that [`Self::write`], [`Self::exactly_once`] and consumers
+    /// need, unless they exist, and replaces outdated functions. Any number of processes may call this at once.
     ///
     /// If everything is already installed, this call needs only the privileges that
     /// [`grants_sql`](crate::postgres::grants_sql) grants. A role with only those privileges does not upgrade
-    /// the functions that release 0.1.3 installed.
+    /// the functions that release 0.1.3 installed, and does not create a missing table for consumers.
     ///
     /// # Errors
     /// [`FencedError`] with the server's message. The call can be repeated.
@@ -162,6 +167,12 @@ impl Database {
         let are_current: bool = tx.fetch_one(are_current_query).await?.try_get(0)?;
         if !are_current {
             tx.execute(AssertSqlSafe(sql)).await?;
+        }
+
+        let has_progress_query = statement(HAS_PROGRESS_TABLE).bind(schema);
+        let has_progress: bool = tx.fetch_one(has_progress_query).await?.try_get(0)?;
+        if !has_progress {
+            tx.execute(AssertSqlSafe(create_progress_if_allowed(schema))).await?;
         }
         Ok(())
     }

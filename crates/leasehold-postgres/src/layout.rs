@@ -271,7 +271,7 @@ async fn read_catalog(connection: &Arc<Connection>, schema: &Schema) -> Result<O
         names.extend(row.try_get::<_, Option<&str>>(0)?);
     }
     let has = |name: &str| names.contains(&name);
-    if names.iter().all(|name| ["mark", "slot_mark"].contains(name)) {
+    if names.iter().all(|name| ["mark", "progress", "slot_mark"].contains(name)) {
         return Ok(Some(if names.is_empty() { SchemaContent::Empty } else { SchemaContent::OnlyMarks }));
     }
     if has("layout") && has("entry") {

@@ -1,6 +1,9 @@
 //! A simulated database or service outside of the replicas, which a term can open.
 
 mod server;
+mod transaction;
+
+pub use transaction::TestTransaction;
 
 use crate::faults::ActiveFaults;
 use leasehold::{
@@ -20,7 +23,8 @@ use std::{fmt, sync::Arc};
 /// resource shares the outages of the cluster's database, and also loses the answers to writes.
 ///
 /// A worker should pass it to `Term::open`, which returns an [`OpenedResource`]. The methods of this type stand
-/// for a plain client, and for the plain adapters.
+/// for a plain client, and for the plain adapters. As the database of a [`Consumer`](leasehold::feed::Consumer),
+/// it keeps the offsets too, and gives the handler a [`TestTransaction`].
 ///
 /// # Examples
 /// ```

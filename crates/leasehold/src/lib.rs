@@ -49,6 +49,7 @@
 //! | ask before each round whether this replica leads | [`LeaderElector`], [`LeaderGuard`] |
 //! | check, in your work, that the lease is still held | [`Term`], [`Permit`], [`Lost`] |
 //! | read and write data that former holders cannot change | [`Term::open`], [`resource`], and the crate [`leasehold-fence`] |
+//! | apply each record of a feed to your database once | [`feed`] |
 //! | spread work over the replicas | [`shards`] |
 //! | call the leader, or the owner of a key, from any replica | the crate [`leasehold-service`] |
 //! | keep a durable state for each key, or a worker's checkpoint | the crate [`leasehold-entity`] |
@@ -79,6 +80,7 @@ mod election;
 mod error;
 #[doc(hidden)]
 pub mod extension;
+pub mod feed;
 mod fenced;
 mod finished;
 pub mod handoff;

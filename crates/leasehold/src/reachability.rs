@@ -9,6 +9,10 @@
 //! Replicas notice the beginning and the end of such an outage at different times. So a replica declines work
 //! some seconds before it becomes unfit, and for some seconds after it is fit again.
 
+mod handlers;
+
+pub(crate) use handlers::{HandlerHealth, Peek};
+
 use crate::{
     observe::{
         resources::{ResourceTelemetry, cause_of},
@@ -59,6 +63,18 @@ const MAX_MONITORS: usize = 64;
 /// [`Resource::probe`] without its types.
 pub(crate) trait Probe: Send + Sync {
     fn probe(&self) -> BoxFuture<'_, Result<(), FencedError>>;
+
+    fn subject(&self) -> Subject {
+        Subject::Resource
+    }
+}
+
+/// What a monitor watches. This only changes its messages.
+#[derive(Clone, Copy)]
+pub(crate) enum Subject {
+    Resource,
+    /// The handler of a consumer.
+    Handler,
 }
 
 impl<R: Resource> Probe for R {
@@ -69,7 +85,11 @@ impl<R: Resource> Probe for R {
 
 /// The monitors of an election or a group. Dropping this ends their probes.
 #[derive(Default)]
-pub(crate) struct Monitors(Mutex<BTreeMap<ResourceName, MonitorTask>>);
+pub(crate) struct Monitors {
+    tasks: Mutex<BTreeMap<ResourceName, MonitorTask>>,
+    /// By the names of their consumers. Each lives as long as its monitor.
+    handlers: Mutex<BTreeMap<ResourceName, Weak<HandlerHealth>>>,
+}
 
 struct MonitorTask {
     monitor: Weak<Monitor>,
@@ -98,11 +118,23 @@ struct Failures {
 impl Monitors {
     /// Returns why this replica should not accept a handoff now, even if it is fit.
     pub(crate) fn decline_reason(&self) -> Option<Arc<str>> {
-        lock(&self.0).iter().find_map(|(name, task)| {
+        lock(&self.tasks).iter().find_map(|(name, task)| {
             let monitor = task.monitor.upgrade()?;
             let reason = (*lock(&monitor.decline_reason))?;
             Some(format!("its resource {name} {reason}").into())
         })
+    }
+
+    /// Returns what all terms know about the handlers of a consumer.
+    pub(crate) fn handler_health(&self, consumer: &ResourceName) -> Arc<HandlerHealth> {
+        let mut handlers = lock(&self.handlers);
+        if let Some(health) = handlers.get(consumer).and_then(Weak::upgrade) {
+            return health;
+        }
+        handlers.retain(|_, health| health.strong_count() > 0);
+        let health = Arc::default();
+        handlers.insert(consumer.clone(), Arc::downgrade(&health));
+        health
     }
 
     /// Returns the monitor of a resource. A new one passes its check to `register`.
@@ -114,7 +146,7 @@ impl Monitors {
         register: &Callback<Check>,
         telemetry: &Arc<ResourceTelemetry>,
     ) -> Option<Arc<Monitor>> {
-        let mut tasks = lock(&self.0);
+        let mut tasks = lock(&self.tasks);
         if let Some(monitor) = tasks.get(&mark.resource).and_then(|task| task.monitor.upgrade()) {
             *lock(&monitor.resource) = resource;
             return Some(monitor);
@@ -124,6 +156,7 @@ impl Monitors {
             return None;
         }
         let (unfit, check) = watch::channel(None);
+        let verdict = Verdict::new(mark.clone(), resource.subject(), unfit, telemetry.clone());
         let monitor = Arc::new(Monitor {
             resource: Mutex::new(resource),
             has_answered: AtomicBool::new(true),
@@ -132,8 +165,7 @@ impl Monitors {
             check: check.clone(),
         });
         register.call(check);
-        let task =
-            spawn_on(runtime, monitor.clone().run(Verdict::new(mark.clone(), unfit, telemetry.clone())));
+        let task = spawn_on(runtime, monitor.clone().run(verdict));
         tasks.insert(
             mark.resource.clone(),
             MonitorTask { monitor: Arc::downgrade(&monitor), _task: task.into() },
@@ -143,11 +175,6 @@ impl Monitors {
 }
 
 impl Monitor {
-    /// Returns whether this resource makes the replica unfit.
-    pub(crate) fn is_unfit(&self) -> bool {
-        self.check.borrow().is_some()
-    }
-
     /// Returns why this resource makes the replica unfit.
     pub(crate) fn unfit_reason(&self) -> Option<String> {
         self.check.borrow().as_ref().map(|unfit| unfit.why.to_string())
@@ -218,6 +245,7 @@ impl Monitor {
 /// Publishes whether a resource has been without an answer for too long.
 struct Verdict {
     mark: Mark,
+    subject: Subject,
     unfit: watch::Sender<Option<Unfit>>,
     telemetry: Arc<ResourceTelemetry>,
     silent_ticks: u32,
@@ -228,13 +256,21 @@ struct Verdict {
 }
 
 impl Verdict {
-    const fn new(mark: Mark, unfit: watch::Sender<Option<Unfit>>, telemetry: Arc<ResourceTelemetry>) -> Self {
-        Self { mark, unfit, telemetry, silent_ticks: 0, recovery_ticks: 0, cause: None }
+    const fn new(
+        mark: Mark,
+        subject: Subject,
+        unfit: watch::Sender<Option<Unfit>>,
+        telemetry: Arc<ResourceTelemetry>,
+    ) -> Self {
+        Self { mark, subject, unfit, telemetry, silent_ticks: 0, recovery_ticks: 0, cause: None }
     }
 
     const fn decline_reason(&self) -> Option<&'static str> {
         if self.silent_ticks >= DECLINE_AFTER_TICKS {
-            Some("has stopped answering")
+            Some(match self.subject {
+                Subject::Resource => "has stopped answering",
+                Subject::Handler => "keeps failing",
+            })
         } else if self.recovery_ticks > 0 {
             Some("has only just recovered from an outage")
         } else {
@@ -270,9 +306,18 @@ impl Verdict {
 
     fn publish_cause(&self) {
         let cause = self.cause.as_deref().unwrap_or("it does not answer");
-        let message = "a resource cannot be reached; this replica leads only if no other can";
+        let name = &self.mark.resource;
+        let (message, why) = match self.subject {
+            Subject::Resource => (
+                "a resource cannot be reached; this replica leads only if no other can",
+                format!("it cannot reach the resource {name} ({cause})"),
+            ),
+            Subject::Handler => (
+                "a consumer's handler keeps failing; this replica leads only if no other can",
+                format!("its {name} keeps failing ({cause})"),
+            ),
+        };
         telemetry::resource_failed(&self.mark, message, cause);
-        let why = format!("it cannot reach the resource {} ({cause})", self.mark.resource);
         self.unfit.send_replace(Some(Unfit { why: why.into(), is_certain: true }));
     }
 }

@@ -353,7 +353,7 @@ impl Term {
     /// after that period is dropped.
     ///
     /// Select between this and the wait for the next unit of work. Keep writes out of that `select!`, because
-    /// a stop would drop them halfway. [`open`](Self::open) describes the whole loop.
+    /// a stop would drop them halfway. A [`Consumer`](crate::feed::Consumer) does that for a feed.
     ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")]

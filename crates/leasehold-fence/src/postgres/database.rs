@@ -44,9 +44,9 @@ use tokio_postgres::Client;
 /// # }
 /// ```
 pub struct Database<C> {
-    pool: Pool<C>,
+    pub(super) pool: Pool<C>,
     /// The quoted name of the schema.
-    schema: String,
+    pub(super) schema: String,
 }
 
 impl<C: Send + 'static> Database<C> {

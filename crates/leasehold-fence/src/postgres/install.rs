@@ -3,7 +3,7 @@
 //! A *fence mark* is the highest fencing token that a resource has accepted. A *slot mark* records that one
 //! run of a schedule has taken effect.
 
-use super::{Identifier, commit, holders::holders, refused};
+use super::{Identifier, commit, holders::holders, progress, refused};
 use leasehold_core::FencedError;
 use tokio_postgres::{
     Client, IsolationLevel,
@@ -16,6 +16,9 @@ use tokio_postgres::{
 /// Any number of processes may call this at once, at each start for example. The role must own the schema, or
 /// the marks must already be installed. If the role does not own the functions, those installed by release
 /// 0.1.3 or later are accepted without an upgrade.
+///
+/// It also creates the table `progress`, for the offsets of consumers. If only that is missing, and the role may
+/// not create it, the call succeeds without it.
 ///
 /// # Errors
 /// [`FencedError`] with the server's message. The call can be repeated.
@@ -35,6 +38,12 @@ pub async fn install_marks(client: &mut Client, schema: &Identifier) -> Result<(
 
     if !is_current {
         tx.batch_execute(&sql).await.map_err(refused)?;
+    }
+
+    let rows =
+        tx.query_typed(progress::HAS_PROGRESS_TABLE, &[(&schema, Type::TEXT)]).await.map_err(refused)?;
+    if !rows.first().map_or(Ok(false), |row| row.try_get(0)).map_err(refused)? {
+        tx.batch_execute(&progress::create_progress_if_allowed(&schema)).await.map_err(refused)?;
     }
     commit(tx).await
 }
@@ -68,6 +77,7 @@ pub(crate) fn objects(quoted_schema: &str) -> String {
         include_str!("guards.sql"),
         include_str!("retire.sql"),
         include_str!("slot_mark.sql"),
+        progress::TABLE,
         COMPAT,
     ]
     .concat()

@@ -141,6 +141,10 @@ impl<C: Send + 'static> Transaction<C> {
     pub async fn rollback(self) -> Result<(), FencedError> {
         roll_back(self.borrowed).await
     }
+
+    pub(super) fn client(&mut self) -> &tokio_postgres::Client {
+        self.borrowed.client()
+    }
 }
 
 async fn roll_back<C: Send + 'static>(mut borrowed: Borrowed<C>) -> Result<(), FencedError> {

@@ -21,7 +21,7 @@ pub struct FencedScript {
     pub(super) numbered: Lua,
 }
 
-/// A whole script, including the fence check.
+/// A whole script.
 #[derive(Debug, Clone)]
 pub(super) struct Lua {
     text: String,
@@ -48,8 +48,13 @@ impl FencedScript {
 
 impl Lua {
     fn new(body: &str, main: &str) -> Self {
-        let text =
-            format!("local function work(KEYS, ARGV)\n{body}\nend\n{}{main}", include_str!("fence.lua"));
+        Self::from_text(format!(
+            "local function work(KEYS, ARGV)\n{body}\nend\n{}{main}",
+            include_str!("fence.lua")
+        ))
+    }
+
+    pub(super) fn from_text(text: String) -> Self {
         let sha = redis::Script::new(&text).get_hash().to_owned();
         Self { text, sha }
     }

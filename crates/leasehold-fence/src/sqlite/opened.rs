@@ -35,7 +35,7 @@ const STUCK_AFTER: Duration = Duration::from_mins(1);
 /// See the [crate's documentation](crate#examples) for an example.
 #[derive(Debug, Clone)]
 pub struct Database {
-    connection: Arc<Mutex<Connection>>,
+    pub(super) connection: Arc<Mutex<Connection>>,
     /// When the connection last changed hands.
     served_at: Arc<std::sync::Mutex<Instant>>,
 }

@@ -167,7 +167,7 @@ fn server_error(error: &sqlx::Error) -> Option<&PgDatabaseError> {
     error.as_database_error()?.try_downcast_ref()
 }
 
-fn describe_error(error: &sqlx::Error) -> String {
+pub(super) fn describe_error(error: &sqlx::Error) -> String {
     server_error(error)
         .map_or_else(|| error.to_string(), |db| format!("{} (SQLSTATE {})", db.message(), db.code()))
 }

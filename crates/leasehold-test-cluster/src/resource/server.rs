@@ -9,7 +9,13 @@ use crate::{
     lock,
     log::LOG,
 };
-use leasehold::{Fence, FencedError, Mark, store::fenced::compare};
+use leasehold::{
+    Fence, FencedError, Mark,
+    store::{
+        feed::destination::{Key, Row},
+        fenced::compare,
+    },
+};
 use leasehold_entity::extension::{Carries, Failure, Fate, Request, Verb};
 use rand::{RngExt, SeedableRng, rngs::StdRng};
 use std::{
@@ -49,6 +55,8 @@ pub(super) struct Server<T> {
     rng: Mutex<StdRng>,
     state: Mutex<T>,
     marks: Mutex<HashMap<Mark, MarkLock>>,
+    /// The rows of consumers.
+    pub(super) progress: Arc<Mutex<HashMap<Key, Row>>>,
     /// The writes that were settled, and so must not take effect any more.
     void_writes: Mutex<HashSet<Token>>,
 }
@@ -61,6 +69,7 @@ impl<T: Send + 'static> Server<T> {
             rng: Mutex::new(StdRng::seed_from_u64(seed)),
             state: Mutex::new(state),
             marks: Mutex::default(),
+            progress: Arc::default(),
             void_writes: Mutex::default(),
         }
     }

@@ -9,7 +9,7 @@ use std::{
     fmt,
     panic::{AssertUnwindSafe, RefUnwindSafe, UnwindSafe, catch_unwind},
     sync::Arc,
-    time::Duration,
+    time::{Duration, SystemTime},
 };
 
 /// A data point that is too frequent to be an [`Event`](crate::observe::Event), or is useful only in
@@ -430,6 +430,39 @@ pub enum Measurement<'a> {
     WorkerFailure {
         /// The lease.
         lease: &'a LeaseName,
+    },
+    /// The state of a [consumer](crate::feed::Consumer), at its start and after each of its steps. A step can
+    /// wait for long, so add the time since this measurement when you report it.
+    #[non_exhaustive]
+    Feed {
+        /// The lease of its term.
+        lease: &'a LeaseName,
+        /// The replica.
+        replica: &'a ReplicaId,
+        /// The consumer's name.
+        consumer: &'a str,
+        /// The name of its source.
+        source: &'a str,
+        /// The number of records that it has committed since its last measurement.
+        committed: usize,
+        /// The time since it has started, committed a batch, or found no new record.
+        since_progress: Duration,
+        /// Why it has failed three times in a row: `record`, `resume`, `gap`, `start`, `source` or `database`.
+        stall: Option<&'static str>,
+        /// When the oldest record that it has read, but not committed, was produced.
+        oldest: Option<SystemTime>,
+    },
+    /// A consumer has ended. Remove its gauges.
+    #[non_exhaustive]
+    FeedEnded {
+        /// The lease of its term.
+        lease: &'a LeaseName,
+        /// The replica.
+        replica: &'a ReplicaId,
+        /// The consumer's name.
+        consumer: &'a str,
+        /// The name of its source.
+        source: &'a str,
     },
 }
 

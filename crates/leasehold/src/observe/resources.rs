@@ -30,6 +30,12 @@ impl ResourceTelemetry {
         Self { traces, meters: Some((replica, meters)), logged_at: Mutex::default() }
     }
 
+    pub(crate) fn record(&self, measurement: &Measurement<'_>) {
+        if let Some((_, meters)) = &self.meters {
+            meters.record(measurement);
+        }
+    }
+
     pub(crate) fn record_health(&self, Mark { resource, lease }: &Mark, is_usable: bool) {
         if let Some((replica, meters)) = &self.meters {
             meters.record(&Measurement::ResourceHealth { lease, replica, resource, is_usable });

@@ -443,6 +443,22 @@ impl Traces {
         self.pending(span, parent, "the caller has stopped waiting")
     }
 
+    /// Opens the span of a consumer's batch, which ends at the offset `last`. Each batch is a trace of its own.
+    pub(crate) fn feed_batch(
+        &self,
+        mark: &Mark,
+        fence: Fence,
+        source: &str,
+        records: usize,
+        last: &str,
+    ) -> PendingSpan {
+        let span = fallible_span!(
+            parent: None, "feed.batch", lease = %mark.lease, consumer = %mark.resource, source,
+            fence = integer(fence.get()), records = integer(records), offset = last, outcome = Empty,
+        );
+        self.pending(span, &TraceContext::NONE, "the term has ended first")
+    }
+
     /// Opens the span in which a write in doubt is settled.
     pub(crate) fn fence_settle(&self, mark: &Mark, fence: Fence, parent: &TraceContext) -> PendingSpan {
         let span = fallible_span!(

@@ -8,6 +8,7 @@ use super::{failure::truncate, incidents::Incidents, subscriber::catch_subscribe
 use crate::log_or_count;
 use leasehold_core::{
     Claim, LeaseName, Mark, Message, Release, ReplicaId, Retry, Scope, Stale, StoreError, Timing,
+    feed::destination::Row,
     schedule::{Definition, Slot, SlotOutcome, Timetable},
 };
 use std::{fmt, time::Duration};
@@ -307,6 +308,22 @@ pub(crate) fn resource_failed(Mark { resource, lease }: &Mark, message: &'static
 
 pub(crate) fn resource_recovered(Mark { resource, lease }: &Mark) {
     info!(%lease, %resource, "a resource answers again");
+}
+
+pub(crate) fn feed_stalled(Mark { resource, lease }: &Mark, source: &str, cause: &str, row: &Row) {
+    let Row { position, skip_to, error, .. } = row;
+    warn!(%lease, consumer = %resource, source, cause, position, skip_to, error, "a feed is stalled");
+}
+
+pub(crate) fn feed_resumed(Mark { resource, lease }: &Mark, source: &str) {
+    info!(%lease, consumer = %resource, source, "a feed is no longer stalled");
+}
+
+pub(crate) fn feed_moved(Mark { resource, lease }: &Mark, source: &str, from: &str, to: &str) {
+    warn!(
+        %lease, consumer = %resource, source, from = &*truncate(from), to = &*truncate(to),
+        "an offset was moved by an operator or by another consumer, or the database has lost commits"
+    );
 }
 
 /// Logs the line of [`Stale::logged`], under its target. `counted` tells the layer that counts those lines

@@ -14,9 +14,10 @@ pub use keeper::OnFailure;
 pub use opened_actor::OpenedActor;
 
 use super::Term;
+use crate::reachability::{Monitor, Probe};
 use entry::Kind;
 use leasehold_core::{
-    FencedError,
+    FencedError, Mark,
     resource::{Access, Keeping, Resource},
 };
 use link::Link;
@@ -29,9 +30,7 @@ impl Term {
     /// `name` identifies the resource's mark, together with the lease. All terms must use the same name for
     /// the same data. The crate `leasehold-fence` has resources for PostgreSQL, Redis and SQLite, with examples.
     ///
-    /// A worker that follows a feed opens its database, and reads its offset. It then selects between
-    /// [`quiescing`](Self::quiescing) and the next record, and commits that record together with the next
-    /// offset. After an error, it reads the offset again. `docs/guide/workers.md` has the code.
+    /// To follow a feed, use a [`Consumer`](crate::feed::Consumer), which opens its database itself.
     ///
     /// # Guarantees
     /// * Once this has returned, no write of a former term takes effect.
@@ -163,5 +162,12 @@ impl Term {
         link.trace_open(Box::pin(link.start_actor(spec))).await?;
         link.check()?;
         Ok(OpenedActor::new(link))
+    }
+
+    /// Makes the replica unfit while `probe` fails. Returns `None` unless the work counts for an election.
+    pub(crate) fn monitor(&self, mark: &Mark, probe: Arc<dyn Probe>) -> Option<Arc<Monitor>> {
+        let (monitors, on_need) = self.work.monitors()?;
+        let runtime = self.work.children.worker_runtime();
+        monitors.watch(mark, probe, runtime, on_need, &self.claim.resource_telemetry)
     }
 }

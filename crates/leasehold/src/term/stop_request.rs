@@ -30,6 +30,14 @@ impl StopRequest {
         self.0.borrow().is_some()
     }
 
+    /// Waits until a stop is requested.
+    pub(crate) async fn made(&self) {
+        // A closed channel means that the term is gone, which is no request.
+        if self.0.clone().wait_for(Option::is_some).await.is_err() {
+            pending().await
+        }
+    }
+
     /// Waits until a stop is requested and half of its grace period has elapsed. A caller that stops waiting
     /// at that point leaves the worker the other half to finish.
     pub async fn halfway(&self) {

@@ -114,7 +114,7 @@ impl WorkState {
     }
 
     /// Returns what watches the work's resources, and where their checks go, if they count for an election.
-    pub(super) fn monitors(&self) -> Option<(&Monitors, &Callback<Check>)> {
+    pub(crate) fn monitors(&self) -> Option<(&Monitors, &Callback<Check>)> {
         if let Some(leadership) = self.leadership() {
             return Some((&leadership.monitors, &leadership.on_need));
         }

@@ -80,16 +80,7 @@ impl Link {
         let grants = term.claims().iter().map(|claim| &claim.grant);
         let mut tokens: Vec<_> = grants.map(|grant| (mark_of(grant.name()), grant.fence())).collect();
         tokens.sort_by(|(a, _), (b, _)| a.lease.cmp(&b.lease));
-        let monitor = match (term.work.monitors(), &adapter) {
-            (Some((monitors, on_need)), Some(adapter)) => monitors.watch(
-                &entry.mark,
-                adapter.clone(),
-                term.work.children.worker_runtime(),
-                on_need,
-                &term.claim.resource_telemetry,
-            ),
-            _ => None,
-        };
+        let monitor = adapter.clone().and_then(|adapter| term.monitor(&entry.mark, adapter));
         Ok(Arc::new(Self {
             term: term.clone(),
             entry,
@@ -195,7 +186,7 @@ impl Link {
             waited += WAIT_TICK;
             // The run keeps the schedule's lease, for which the new leader waits.
             if self.term.work.has_lost_lead()
-                && self.monitor.as_ref().is_some_and(|monitor| monitor.is_unfit())
+                && self.monitor.as_ref().is_some_and(|monitor| monitor.unfit_reason().is_some())
             {
                 return "because the lead has moved";
             }

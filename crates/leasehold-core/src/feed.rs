@@ -1,0 +1,127 @@
+//! What a consumer of `leasehold::feed` reads: a [`Source`] and its [`Record`]s.
+
+#[doc(hidden)]
+pub mod destination;
+
+use crate::TraceContext;
+use std::{error::Error, fmt, time::SystemTime};
+
+type BoxError = Box<dyn Error + Send + Sync>;
+
+/// One partition of a feed, such as a Redis stream, which can be read again from any offset.
+///
+/// A source has no position of its own, so each call may be dropped or repeated. It must return the same
+/// records in the same order each time, and a new record must never appear before one that it has returned.
+/// So a plain `SELECT` by a serial column is no source: a transaction with a lower number can commit later.
+///
+/// # Examples
+/// ```
+/// use leasehold_core::feed::{Gap, Record, Source};
+///
+/// /// A list of lines. An offset is the number of a line, from 1.
+/// struct Lines(Vec<String>);
+///
+/// impl Source for Lines {
+///     type Value = String;
+///
+///     fn name(&self) -> &str {
+///         "lines"
+///     }
+///
+///     async fn read(
+///         &self,
+///         after: Option<&str>,
+///         limit: usize,
+///     ) -> Result<Vec<Record<String>>, Box<dyn std::error::Error + Send + Sync>> {
+///         let done = after.map_or(Ok(0), str::parse).map_err(|_| Gap::new("the offset is no number", None))?;
+///         let rest = self.0.get(done..).ok_or_else(|| Gap::new("the list has become shorter", None))?;
+///         Ok(rest.iter().zip(done + 1..).take(limit).map(|(line, n)| Record::new(n, line.clone())).collect())
+///     }
+/// }
+/// ```
+pub trait Source: Send + Sync + 'static {
+    /// The content of a record.
+    type Value: Send + Sync + 'static;
+
+    /// Returns the name of the partition, under which its offset is stored. It has 1 to 1,024 bytes, and no NUL.
+    fn name(&self) -> &str;
+
+    /// Returns up to `limit` records that follow the offset `after`, or the oldest ones if that is `None`. It
+    /// does not wait for new records. With a `limit` of 0, it only checks that the feed can be reached.
+    ///
+    /// `after` is an offset that this source has returned, or any text that an operator has stored.
+    ///
+    /// # Errors
+    /// A [`Gap`] if the feed does not continue at `after`. Any other error counts as an outage, and the call
+    /// is repeated.
+    fn read(
+        &self,
+        after: Option<&str>,
+        limit: usize,
+    ) -> impl Future<Output = Result<Vec<Record<Self::Value>>, BoxError>> + Send;
+
+    /// Returns the offset after which the next new record will follow.
+    ///
+    /// A new consumer of an empty feed starts there. With the default, `None`, it starts at whichever record
+    /// is the oldest at its first read, and so misses a trim before its first commit.
+    ///
+    /// # Errors
+    /// Like [`read`](Self::read).
+    fn end_offset(&self) -> impl Future<Output = Result<Option<String>, BoxError>> + Send {
+        async { Ok(None) }
+    }
+}
+
+/// One record of a [`Source`].
+#[derive(Debug, Clone)]
+#[non_exhaustive]
+pub struct Record<T> {
+    /// Identifies the record in its partition. Only the source interprets it.
+    ///
+    /// It has 1 to 1,024 bytes and no NUL, and is not `?`. Any other offset stalls the partition.
+    pub offset: String,
+    /// The content.
+    pub value: T,
+    /// When the record was produced. Without it, no lag is reported.
+    pub time: Option<SystemTime>,
+    /// The trace in which the record was produced. The span of its batch links to it.
+    pub trace: TraceContext,
+}
+
+impl<T> Record<T> {
+    /// Creates a record without a time or a trace.
+    pub fn new(offset: impl ToString, value: T) -> Self {
+        Self { offset: offset.to_string(), value, time: None, trace: TraceContext::NONE }
+    }
+}
+
+/// The error of a [`Source`] that does not continue at an offset, because it was trimmed past it, has lost
+/// its end, or is another feed. The partition stalls until an operator decides how to go on.
+#[derive(Debug, Clone)]
+pub struct Gap {
+    message: String,
+    skip_to: Option<String>,
+}
+
+impl Gap {
+    /// `message` says what has happened. `skip_to` is the offset that accepts the loss and repeats no record,
+    /// if there is one.
+    #[must_use]
+    pub fn new(message: impl Into<String>, skip_to: Option<String>) -> Self {
+        Self { message: message.into(), skip_to }
+    }
+
+    /// Returns the offset that accepts the loss.
+    #[must_use]
+    pub fn skip_to(&self) -> Option<&str> {
+        self.skip_to.as_deref()
+    }
+}
+
+impl fmt::Display for Gap {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.message)
+    }
+}
+
+impl Error for Gap {}

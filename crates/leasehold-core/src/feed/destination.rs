@@ -1,0 +1,79 @@
+//! Where consumers keep their offsets. Only our own crates implement this, so it may change.
+
+use crate::{FencedError, resource::Resource};
+
+/// The position of a row for which nobody has chosen a start.
+pub const UNDECIDED: &str = "?";
+/// The position before the oldest record.
+pub const OLDEST: &str = "";
+
+/// Identifies the row of one partition.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct Key {
+    /// The name of the consumer.
+    pub consumer: String,
+    /// The name of the source.
+    pub source: String,
+}
+
+/// What is stored about one partition. All fields but the position describe a stall.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Row {
+    /// The offset of the last committed record, [`OLDEST`] or [`UNDECIDED`].
+    pub position: String,
+    /// The position that passes over the obstacle, and repeats no record.
+    pub skip_to: Option<String>,
+    /// Why the partition is stalled, and what to do.
+    pub error: Option<String>,
+    /// The replica that has written the error.
+    pub failed_on: Option<String>,
+    /// Another replica that has met the same obstacle before.
+    pub also_failed_on: Option<String>,
+}
+
+impl Row {
+    /// Returns a row without a stall.
+    #[must_use]
+    pub fn at(position: impl Into<String>) -> Self {
+        Self { position: position.into(), skip_to: None, error: None, failed_on: None, also_failed_on: None }
+    }
+}
+
+/// A database with transactions that keeps offsets.
+///
+/// From [`load`](Self::load) and [`swap`](Self::swap), [`FencedError::Unknown`] means that another attempt may
+/// succeed. Any other error is a mistake in the set-up, names its remedy, and ends the consumer.
+#[diagnostic::on_unimplemented(
+    message = "a consumer cannot keep its offsets in `{Self}`",
+    note = "pass a `Database` of leasehold-fence for PostgreSQL or SQLite, and do not open it first"
+)]
+pub trait Destination: Resource<Handle: Sync> + Clone {
+    /// What the handler writes through. Dropping it rolls it back.
+    type Transaction: Send + 'static;
+
+    /// Begins a fenced transaction, in which each earlier commit has taken effect or never will.
+    fn begin(opened: &Self::Handle) -> impl Future<Output = Result<Self::Transaction, FencedError>> + Send;
+
+    /// Returns the row, and creates it as [`UNDECIDED`] if there is none.
+    fn load(
+        &self,
+        tx: &mut Self::Transaction,
+        key: &Key,
+    ) -> impl Future<Output = Result<Row, FencedError>> + Send;
+
+    /// Replaces the row if its position is `from`, and returns whether it was. Nobody else can then change it
+    /// before the commit.
+    fn swap(
+        &self,
+        tx: &mut Self::Transaction,
+        key: &Key,
+        from: &str,
+        to: &Row,
+    ) -> impl Future<Output = Result<bool, FencedError>> + Send;
+
+    /// Commits. After any error but [`FencedError::Unknown`], the transaction is rolled back.
+    fn commit(tx: Self::Transaction) -> impl Future<Output = Result<(), FencedError>> + Send;
+
+    /// Reads the row without a term. The result may be out of date.
+    fn peek(&self, key: &Key) -> impl Future<Output = Result<Option<Row>, FencedError>> + Send;
+}

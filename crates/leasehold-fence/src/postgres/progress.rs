@@ -1,0 +1,160 @@
+//! The statements that keep the offsets of consumers, for both clients, and their use through tokio-postgres.
+//!
+//! All are unnamed, because a pooler may send the next statement to another session.
+
+use super::{Database, Opened, Transaction, trigger::quote_literal};
+use leasehold_core::{
+    FencedError,
+    feed::destination::{Destination, Key, Row, UNDECIDED},
+};
+use leasehold_postgres_locks::said as describe_error;
+use tokio_postgres::{
+    Client,
+    error::SqlState,
+    types::{ToSql, Type},
+};
+
+pub(super) const TABLE: &str = include_str!("progress.sql");
+
+/// A query for whether the schema `$1` has the table.
+pub(crate) const HAS_PROGRESS_TABLE: &str =
+    "SELECT pg_catalog.to_regclass($1 OPERATOR(pg_catalog.||) '.progress') IS NOT NULL";
+
+const COLUMNS: &str = "position, skip_to, error, failed_on, also_failed_on";
+const HAS_KEY: &str = "consumer OPERATOR(pg_catalog.=) $1 AND source OPERATOR(pg_catalog.=) $2";
+
+/// Returns a statement that creates the table if the session may. A program without a consumer must not need it.
+pub(crate) fn create_progress_if_allowed(quoted_schema: &str) -> String {
+    unless(&TABLE.replace("@schema@", quoted_schema), "insufficient_privilege OR read_only_sql_transaction")
+}
+
+/// Returns a statement that grants the rights of a consumer, if the schema has the table.
+pub(super) fn grant(quoted_schema: &str, quoted_role: &str) -> String {
+    unless(
+        &format!("GRANT SELECT, INSERT, UPDATE ON {quoted_schema}.progress TO {quoted_role};"),
+        "undefined_table",
+    )
+}
+
+fn unless(statement: &str, conditions: &str) -> String {
+    format!(
+        "DO {};\n",
+        quote_literal(&format!("BEGIN {statement} EXCEPTION WHEN {conditions} THEN NULL; END"))
+    )
+}
+
+pub(crate) fn peek(quoted_schema: &str) -> String {
+    format!("SELECT {COLUMNS} FROM {quoted_schema}.progress WHERE {HAS_KEY}")
+}
+
+/// Returns a query that finds no row if it has just created it.
+pub(crate) fn load(quoted_schema: &str) -> String {
+    format!(
+        "WITH new AS (INSERT INTO {quoted_schema}.progress (consumer, source) VALUES ($1, $2) ON CONFLICT DO NOTHING) {}",
+        peek(quoted_schema)
+    )
+}
+
+/// Returns a query that takes [`swap_values`], and returns a row if it has changed one.
+pub(crate) fn swap(quoted_schema: &str) -> String {
+    format!(
+        "UPDATE {quoted_schema}.progress SET ({COLUMNS}, written_at) = ($4, $5, $6, $7, $8, pg_catalog.now()) \
+         WHERE {HAS_KEY} AND position OPERATOR(pg_catalog.=) $3 RETURNING 1"
+    )
+}
+
+pub(crate) fn swap_values<'a>(key: &'a Key, from: &'a str, to: &'a Row) -> [Option<&'a str>; 8] {
+    [
+        Some(&key.consumer),
+        Some(&key.source),
+        Some(from),
+        Some(&to.position),
+        to.skip_to.as_deref(),
+        to.error.as_deref(),
+        to.failed_on.as_deref(),
+        to.also_failed_on.as_deref(),
+    ]
+}
+
+/// Converts the error of one of these statements. Only a missing table or right is final.
+pub(crate) fn failure(quoted_schema: &str, code: Option<&SqlState>, message: &str) -> FencedError {
+    let remedy = match code {
+        Some(&SqlState::UNDEFINED_TABLE) => format!(
+            "create the table {quoted_schema}.progress: as the owner of that schema, run `leasehold doctor \
+             --migrate` or call `install`"
+        ),
+        Some(&SqlState::UNDEFINED_COLUMN) => {
+            format!(
+                "{quoted_schema}.progress is not leasehold's table: rename it, and run `leasehold doctor --migrate`"
+            )
+        }
+        Some(&SqlState::INSUFFICIENT_PRIVILEGE) => {
+            format!("GRANT SELECT, INSERT, UPDATE ON {quoted_schema}.progress TO this role")
+        }
+        _ => return FencedError::unknown(message.to_owned()),
+    };
+    FencedError::failed(format!("{message}; {remedy}"))
+}
+
+impl<C: Send + 'static> Destination for Database<C> {
+    type Transaction = Transaction<C>;
+
+    async fn begin(opened: &Opened<C>) -> Result<Transaction<C>, FencedError> {
+        opened.begin().await
+    }
+
+    async fn load(&self, tx: &mut Transaction<C>, key: &Key) -> Result<Row, FencedError> {
+        let row = self.query_row(tx.client(), &load(&self.schema), key).await?;
+        Ok(row.unwrap_or_else(|| Row::at(UNDECIDED)))
+    }
+
+    async fn swap(
+        &self,
+        tx: &mut Transaction<C>,
+        key: &Key,
+        from: &str,
+        to: &Row,
+    ) -> Result<bool, FencedError> {
+        let rows = self.query(tx.client(), &swap(&self.schema), &swap_values(key, from, to)).await?;
+        Ok(!rows.is_empty())
+    }
+
+    async fn commit(tx: Transaction<C>) -> Result<(), FencedError> {
+        tx.commit().await
+    }
+
+    async fn peek(&self, key: &Key) -> Result<Option<Row>, FencedError> {
+        let mut borrowed = self.pool.get().await?;
+        let row = self.query_row(borrowed.client(), &peek(&self.schema), key).await?;
+        borrowed.give_back();
+        Ok(row)
+    }
+}
+
+impl<C> Database<C> {
+    async fn query(
+        &self,
+        client: &Client,
+        sql: &str,
+        values: &[Option<&str>],
+    ) -> Result<Vec<tokio_postgres::Row>, FencedError> {
+        let values: Vec<_> = values.iter().map(|value| (value as &(dyn ToSql + Sync), Type::TEXT)).collect();
+        let result = client.query_typed(sql, &values).await;
+        result.map_err(|error| failure(&self.schema, error.code(), &describe_error(&error)))
+    }
+
+    async fn query_row(&self, client: &Client, sql: &str, key: &Key) -> Result<Option<Row>, FencedError> {
+        let rows = self.query(client, sql, &[Some(&key.consumer), Some(&key.source)]).await?;
+        rows.first().map(decode).transpose().map_err(FencedError::failed)
+    }
+}
+
+fn decode(row: &tokio_postgres::Row) -> Result<Row, tokio_postgres::Error> {
+    Ok(Row {
+        position: row.try_get(0)?,
+        skip_to: row.try_get(1)?,
+        error: row.try_get(2)?,
+        failed_on: row.try_get(3)?,
+        also_failed_on: row.try_get(4)?,
+    })
+}

@@ -1,0 +1,172 @@
+//! A Redis stream as the source of a consumer.
+
+mod offset;
+
+use super::{Connection, script::Lua};
+use ::redis::aio::ConnectionLike;
+use leasehold_core::{
+    TraceContext,
+    feed::{Gap, Record, Source},
+};
+use offset::{Id, Offset, Summary};
+use std::{error::Error, fmt, sync::LazyLock};
+
+type BoxError = Box<dyn Error + Send + Sync>;
+
+/// Takes the id of an offset and a limit. It returns the key's type, the stream's [`Summary`], and the entries
+/// from that id on, including its own. A quiet stream answers without any entry.
+static READ: LazyLock<Lua> = LazyLock::new(|| Lua::from_text(include_str!("stream/read.lua").to_owned()));
+
+type Fields = Vec<(Vec<u8>, Vec<u8>)>;
+type Answer = (String, u64, u64, String, String, String, Vec<(String, Fields)>);
+
+/// A stream of Redis 7 or later, or of Valkey, as the [`Source`] of a `leasehold::feed::Consumer`.
+///
+/// Each read is one script on one key, and never blocks. So all streams can share one [`Connection`], also to a
+/// Cluster or through Sentinel. Any other connection must [reconnect by itself](super::Database::new).
+///
+/// The user needs `+eval +evalsha +type +xinfo +xrange`, and read access to the key. Nothing is written to Redis,
+/// so there is no consumer group, and you trim the stream yourself.
+///
+/// # Records
+/// A record's time is that in its id, so let Redis make the ids. If an entry has a field `traceparent`, the span
+/// of its batch links to that trace.
+///
+/// An offset is `ID#N` for the N-th entry that was ever added, or `ID#?` while N is unknown. Redis does not
+/// record trims, and only that number shows whether one has removed unread entries. As a position, you may also
+/// store a bare `ID`, or a time in milliseconds. The consumer goes on after it, and checks for no gap there.
+///
+/// # Gaps
+/// A read returns a [`Gap`] if the stream was trimmed past the offset, is gone, or has lost its end, as in a
+/// failover. It cannot notice:
+///
+/// * an `XDEL` of unread entries in the middle of the stream;
+/// * a stream that was made anew with the same ids;
+/// * a trim between your choice of a position and the next commit.
+///
+/// After an `XDEL`, a trim exactly up to the offset may be taken for a gap.
+#[derive(Clone)]
+pub struct Stream<C = Connection> {
+    connection: C,
+    key: String,
+}
+
+/// The fields of one entry of a [`Stream`].
+#[derive(Clone, PartialEq, Eq)]
+pub struct Entry(Fields);
+
+impl<C: ConnectionLike + Clone + Send + Sync + 'static> Stream<C> {
+    /// Creates the source. `key` is also the name under which its offset is stored. The stream need not exist yet.
+    pub fn new(connection: C, key: impl Into<String>) -> Self {
+        Self { connection, key: key.into() }
+    }
+
+    /// Returns the summary of the stream if it exists, and its entries from `id` on.
+    async fn fetch(&self, id: Id, limit: usize) -> Result<(Option<Summary>, Vec<(Id, Entry)>), BoxError> {
+        let mut call = READ.begin(&[&self.key], &[] as &[&str])?;
+        call.arg(id.to_string()).arg(limit);
+        let answer = READ.send(&mut self.connection.clone(), call).await?;
+        let (kind, added, length, first, deleted, last, entries): Answer = redis::from_redis_value(answer)?;
+        if kind == "none" {
+            return Ok((None, Vec::new()));
+        }
+        if kind != "stream" {
+            return Err(Gap::new(format!("the key {} is no stream, but a {kind}", self.key), None).into());
+        }
+
+        let parse = |id: &str| Id::parse(id).ok_or("Redis has returned an invalid id");
+        let summary = Summary {
+            added,
+            length,
+            first: parse(&first)?,
+            last_deleted: parse(&deleted)?,
+            last: parse(&last)?,
+        };
+        let entries = entries.into_iter().map(|(id, fields)| Ok((parse(&id)?, Entry(fields))));
+        Ok((Some(summary), entries.collect::<Result<_, BoxError>>()?))
+    }
+}
+
+impl<C: ConnectionLike + Clone + Send + Sync + 'static> Source for Stream<C> {
+    type Value = Entry;
+
+    fn name(&self) -> &str {
+        &self.key
+    }
+
+    async fn read(&self, after: Option<&str>, limit: usize) -> Result<Vec<Record<Entry>>, BoxError> {
+        let text = after.unwrap_or("0-0");
+        let Some(after) = Offset::parse(text) else {
+            let message = format!(
+                "`{text}` is no offset of the stream {}; store an id such as 1767225600000-0",
+                self.key
+            );
+            return Err(Gap::new(message, None).into());
+        };
+        let (summary, mut entries) = self.fetch(after.id, limit).await?;
+        if limit == 0 {
+            return Ok(Vec::new());
+        }
+
+        let has_own_entry = entries.first().is_some_and(|(id, _)| *id == after.id);
+        let mut offset = after.check(summary.as_ref(), has_own_entry).map_err(|what| {
+            Gap::new(format!("the stream {} {what} {text}", self.key), Some(after.id.to_string()))
+        })?;
+        let Some(summary) = summary else { return Ok(Vec::new()) };
+        let new_entries = entries.drain(usize::from(has_own_entry)..).take(limit);
+        let records = new_entries.map(|(id, entry)| {
+            offset = offset.next(id, &summary);
+            let trace = entry.text("traceparent").map_or(TraceContext::NONE, TraceContext::parse);
+            let mut record = Record::new(offset, entry);
+            record.time = id.time();
+            record.trace = trace;
+            record
+        });
+        Ok(records.collect())
+    }
+
+    async fn end_offset(&self) -> Result<Option<String>, BoxError> {
+        let (summary, _) = self.fetch(Id::ZERO, 0).await?;
+        Ok(Some(Offset::end_of(summary.as_ref()).to_string()))
+    }
+}
+
+impl Entry {
+    /// Returns the value of the first field of this name.
+    #[must_use]
+    pub fn get(&self, field: &str) -> Option<&[u8]> {
+        self.fields().find(|(name, _)| *name == field.as_bytes()).map(|(_, value)| value)
+    }
+
+    /// Like [`get`](Self::get), but also `None` if the value is not UTF-8.
+    #[must_use]
+    pub fn text(&self, field: &str) -> Option<&str> {
+        str::from_utf8(self.get(field)?).ok()
+    }
+
+    /// Returns the names and values of all fields, in their order.
+    pub fn fields(&self) -> impl Iterator<Item = (&[u8], &[u8])> {
+        self.0.iter().map(|(name, value)| (name.as_slice(), value.as_slice()))
+    }
+}
+
+/// Makes an entry from names and values, for the tests of a handler.
+impl<N: Into<Vec<u8>>, V: Into<Vec<u8>>> FromIterator<(N, V)> for Entry {
+    fn from_iter<I: IntoIterator<Item = (N, V)>>(fields: I) -> Self {
+        Self(fields.into_iter().map(|(name, value)| (name.into(), value.into())).collect())
+    }
+}
+
+/// Shows only the names of the fields, because their values may be secret.
+impl fmt::Debug for Entry {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let names: Vec<_> = self.fields().map(|(name, _)| String::from_utf8_lossy(name)).collect();
+        f.debug_tuple("Entry").field(&names).finish()
+    }
+}
+
+impl<C> fmt::Debug for Stream<C> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Stream").field("key", &self.key).finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,137 @@
+//! The offsets of a stream, and the decision whether the stream continues at one.
+//!
+//! If the offset's own entry is still there, nothing after it was trimmed. If it is gone, the number of removed
+//! entries must be that of the entries up to it. Redis records an `XDEL`, but no trim.
+
+use std::{
+    fmt,
+    time::{Duration, SystemTime, UNIX_EPOCH},
+};
+
+/// The id of an entry.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Id {
+    millis: u64,
+    sequence: u64,
+}
+
+/// What `XINFO STREAM` says.
+pub(super) struct Summary {
+    /// How many entries were ever added.
+    pub(super) added: u64,
+    pub(super) length: u64,
+    /// The oldest entry, if there is one.
+    pub(super) first: Id,
+    /// The highest id that `XDEL` has removed, or [`Id::ZERO`].
+    pub(super) last_deleted: Id,
+    /// The highest id that was ever added.
+    pub(super) last: Id,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct Offset {
+    pub(super) id: Id,
+    count: Count,
+}
+
+/// How many entries were added up to an offset.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Count {
+    /// An operator has chosen the offset, so whatever follows it is right.
+    Unchecked,
+    /// The offset follows such a choice, and the consumer has not reached the end since.
+    Unknown,
+    Known(u64),
+}
+
+impl Id {
+    pub(super) const ZERO: Self = Self { millis: 0, sequence: 0 };
+
+    /// As in Redis, the sequence may be left out.
+    pub(super) fn parse(text: &str) -> Option<Self> {
+        let (millis, sequence) = text.split_once('-').unwrap_or((text, "0"));
+        Some(Self { millis: millis.parse().ok()?, sequence: sequence.parse().ok()? })
+    }
+
+    pub(super) fn time(self) -> Option<SystemTime> {
+        UNIX_EPOCH.checked_add(Duration::from_millis(self.millis))
+    }
+}
+
+impl Summary {
+    const fn removed(&self) -> u64 {
+        self.added.saturating_sub(self.length)
+    }
+}
+
+impl Offset {
+    pub(super) fn parse(text: &str) -> Option<Self> {
+        let text = text.trim();
+        let Some((id, count)) = text.split_once('#') else {
+            return Some(Self { id: Id::parse(text)?, count: Count::Unchecked });
+        };
+        let count = if count == "?" { Count::Unknown } else { Count::Known(count.parse().ok()?) };
+        Some(Self { id: Id::parse(id)?, count })
+    }
+
+    pub(super) fn end_of(stream: Option<&Summary>) -> Self {
+        let (id, added) = stream.map_or((Id::ZERO, 0), |stream| (stream.last, stream.added));
+        Self { id, count: Count::Known(added) }
+    }
+
+    /// Checks that the stream continues here, and returns this offset with what is now known of its count. The
+    /// error is the part of a sentence between the stream and the offset.
+    pub(super) fn check(self, stream: Option<&Summary>, has_own_entry: bool) -> Result<Self, &'static str> {
+        let Some(stream) = stream else {
+            let is_expected = matches!(self.count, Count::Unchecked | Count::Known(0));
+            return if is_expected { Ok(self) } else { Err("is gone, and with it the offset") };
+        };
+        if has_own_entry || self.id == stream.last {
+            return Ok(self);
+        }
+
+        let is_all_later = stream.length == 0 || stream.first > self.id;
+        if self.count == Count::Unchecked {
+            let is_count_known = is_all_later && stream.last_deleted == Id::ZERO;
+            return Ok(if is_count_known {
+                Self { count: Count::Known(stream.removed()), ..self }
+            } else {
+                self
+            });
+        }
+        if self.id > stream.last || !is_all_later && stream.last_deleted < self.id {
+            return Err("has lost its end, as in a failover, or is another stream than that of the offset");
+        }
+        if is_all_later && self.count != Count::Known(stream.removed()) {
+            return Err("was trimmed or reset beyond the offset");
+        }
+        Ok(self)
+    }
+
+    /// Returns the offset of the entry that follows this one.
+    pub(super) fn next(self, id: Id, stream: &Summary) -> Self {
+        let count = match self.count {
+            // This also corrects a count that has missed deleted entries.
+            _ if id == stream.last => Count::Known(stream.added),
+            Count::Known(count) => Count::Known(count.saturating_add(1)),
+            Count::Unchecked | Count::Unknown => Count::Unknown,
+        };
+        Self { id, count }
+    }
+}
+
+impl fmt::Display for Id {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}-{}", self.millis, self.sequence)
+    }
+}
+
+impl fmt::Display for Offset {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.count {
+            Count::Unchecked => write!(f, "{}", self.id),
+            Count::Unknown => write!(f, "{}#?", self.id),
+            Count::Known(count) => write!(f, "{}#{count}", self.id),
+        }
+    }
+}

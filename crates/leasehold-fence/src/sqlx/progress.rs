@@ -1,0 +1,80 @@
+//! Keeps the offsets of consumers through sqlx.
+
+use super::{
+    Database, Opened, Transaction,
+    error::{code, describe_error, step_failed},
+    statement,
+    transaction::ConnectionGuard,
+    turns::in_time,
+};
+use crate::postgres::progress;
+use leasehold_core::{
+    FencedError,
+    feed::destination::{Destination, Key, Row, UNDECIDED},
+};
+use sqlx::{AssertSqlSafe, Executor, PgConnection, Row as _, postgres::PgRow};
+
+impl Destination for Database {
+    type Transaction = Transaction;
+
+    async fn begin(opened: &Opened) -> Result<Transaction, FencedError> {
+        opened.begin().await
+    }
+
+    async fn load(&self, tx: &mut Transaction, key: &Key) -> Result<Row, FencedError> {
+        let row = self.query_row(tx, progress::load(&self.schema), key).await?;
+        Ok(row.unwrap_or_else(|| Row::at(UNDECIDED)))
+    }
+
+    async fn swap(&self, tx: &mut Transaction, key: &Key, from: &str, to: &Row) -> Result<bool, FencedError> {
+        let rows =
+            self.query(tx, progress::swap(&self.schema), &progress::swap_values(key, from, to)).await?;
+        Ok(!rows.is_empty())
+    }
+
+    async fn commit(tx: Transaction) -> Result<(), FencedError> {
+        tx.commit().await
+    }
+
+    async fn peek(&self, key: &Key) -> Result<Option<Row>, FencedError> {
+        let guard = self.turns.take(|| in_time(&self.pool, ConnectionGuard::acquire(&self.pool))).await?;
+        let mut guard = guard.map_err(step_failed)?;
+        let row = self.query_row(guard.connection(), progress::peek(&self.schema), key).await?;
+        guard.return_to_pool();
+        Ok(row)
+    }
+}
+
+impl Database {
+    async fn query(
+        &self,
+        connection: &mut PgConnection,
+        sql: String,
+        values: &[Option<&str>],
+    ) -> Result<Vec<PgRow>, FencedError> {
+        let query = values.iter().fold(statement(AssertSqlSafe(sql)), |query, value| query.bind(*value));
+        let result = connection.fetch_all(query).await;
+        result
+            .map_err(|error| progress::failure(&self.schema, code(&error).as_ref(), &describe_error(&error)))
+    }
+
+    async fn query_row(
+        &self,
+        connection: &mut PgConnection,
+        sql: String,
+        key: &Key,
+    ) -> Result<Option<Row>, FencedError> {
+        let rows = self.query(connection, sql, &[Some(&key.consumer), Some(&key.source)]).await?;
+        rows.first().map(decode).transpose().map_err(FencedError::failed)
+    }
+}
+
+fn decode(row: &PgRow) -> sqlx::Result<Row> {
+    Ok(Row {
+        position: row.try_get(0)?,
+        skip_to: row.try_get(1)?,
+        error: row.try_get(2)?,
+        failed_on: row.try_get(3)?,
+        also_failed_on: row.try_get(4)?,
+    })
+}

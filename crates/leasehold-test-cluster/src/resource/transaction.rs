@@ -1,0 +1,137 @@
+//! A test resource as the database of a consumer.
+
+use super::{OpenedResource, TestResource};
+use crate::lock;
+use leasehold::{
+    FencedError,
+    store::feed::destination::{Destination, Key, Row, UNDECIDED},
+};
+use std::fmt;
+
+type Write<T> = Box<dyn FnOnce(&mut T) + Send>;
+
+/// The transaction that a [`Handler`](leasehold::feed::Handler) gets if its consumer's database is a
+/// [`TestResource`] with the state `T`.
+///
+/// Its writes take effect together with the offset, at the commit. Its reads do not see them before.
+pub struct TestTransaction<T> {
+    opened: OpenedResource<T>,
+    writes: Vec<Write<T>>,
+    swap: Option<Swap>,
+}
+
+struct Swap {
+    key: Key,
+    from: String,
+    to: Row,
+}
+
+impl<T: Send + 'static> TestTransaction<T> {
+    /// Reads the committed state.
+    ///
+    /// # Errors
+    /// Like [`OpenedResource::read`].
+    pub async fn read<A: Send + 'static>(
+        &mut self,
+        work: impl FnOnce(&T) -> A + Clone + Send + 'static,
+    ) -> Result<A, FencedError> {
+        self.opened.read(work).await
+    }
+
+    /// Adds a change of the state, which runs if the transaction commits.
+    pub fn write(&mut self, work: impl FnOnce(&mut T) + Send + 'static) {
+        self.writes.push(Box::new(work));
+    }
+
+    async fn row(&mut self, key: &Key) -> Result<Row, FencedError> {
+        let rows = self.opened.server.progress.clone();
+        let key = key.clone();
+        let row = self.opened.read(move |_| lock(&rows).get(&key).cloned()).await;
+        Ok(row.map_err(FencedError::unknown)?.unwrap_or_else(|| Row::at(UNDECIDED)))
+    }
+}
+
+impl<T: Send + 'static> TestResource<T> {
+    /// Returns the stored position of a consumer in a source, as its row in a real database would have it.
+    #[must_use]
+    pub fn position(&self, consumer: &str, source: &str) -> Option<String> {
+        Some(lock(&self.0.progress).get(&key_of(consumer, source))?.position.clone())
+    }
+
+    /// Changes that position at once, as an operator would. The position `""` is the oldest record.
+    pub fn set_position(&self, consumer: &str, source: &str, position: &str) {
+        let mut rows = lock(&self.0.progress);
+        position
+            .clone_into(&mut rows.entry(key_of(consumer, source)).or_insert_with(|| Row::at("")).position);
+    }
+
+    /// Returns why that partition is stalled, if its row says so.
+    #[must_use]
+    pub fn stall(&self, consumer: &str, source: &str) -> Option<String> {
+        lock(&self.0.progress).get(&key_of(consumer, source))?.error.clone()
+    }
+}
+
+fn key_of(consumer: &str, source: &str) -> Key {
+    Key { consumer: consumer.to_owned(), source: source.to_owned() }
+}
+
+impl<T: Send + 'static> Destination for TestResource<T> {
+    type Transaction = TestTransaction<T>;
+
+    async fn begin(opened: &OpenedResource<T>) -> Result<TestTransaction<T>, FencedError> {
+        opened.read(|_| ()).await?;
+        Ok(TestTransaction { opened: opened.clone(), writes: Vec::new(), swap: None })
+    }
+
+    async fn load(&self, tx: &mut TestTransaction<T>, key: &Key) -> Result<Row, FencedError> {
+        tx.row(key).await
+    }
+
+    async fn swap(
+        &self,
+        tx: &mut TestTransaction<T>,
+        key: &Key,
+        from: &str,
+        to: &Row,
+    ) -> Result<bool, FencedError> {
+        let has_position = tx.row(key).await?.position == from;
+        if has_position {
+            tx.swap = Some(Swap { key: key.clone(), from: from.to_owned(), to: to.clone() });
+        }
+        Ok(has_position)
+    }
+
+    /// There are no row locks, so the commit compares the position again.
+    async fn commit(tx: TestTransaction<T>) -> Result<(), FencedError> {
+        let TestTransaction { opened, writes, swap } = tx;
+        // Only a transaction that has changed the row is given to a handler.
+        let Some(Swap { key, from, to }) = swap else { return Ok(()) };
+        let rows = opened.server.progress.clone();
+        let commit = opened.write(move |state| {
+            let mut rows = lock(&rows);
+            let row = rows.entry(key).or_insert_with(|| Row::at(UNDECIDED));
+            if row.position != from {
+                return Err(FencedError::failed("the position was changed during the transaction"));
+            }
+            *row = to;
+            for write in writes {
+                write(state);
+            }
+            Ok(())
+        });
+        commit.await?
+    }
+
+    async fn peek(&self, key: &Key) -> Result<Option<Row>, FencedError> {
+        let rows = self.0.progress.clone();
+        let key = key.clone();
+        self.read(move |_| lock(&rows).get(&key).cloned()).await
+    }
+}
+
+impl<T> fmt::Debug for TestTransaction<T> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("TestTransaction").field("writes", &self.writes.len()).finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,34 @@
+//! Consumes a feed, so that each record takes effect in your database once and in order.
+//!
+//! You write a [`Handler`], and run a [`Consumer`] as the worker of an election or a shard, or as a child in a
+//! supervision tree. It reads batches from a [`Source`], and commits each together with its offset. It never
+//! skips a record: a bad one, or a [`Gap`], *stalls* its partition until you decide.
+//!
+//! The crate `leasehold-fence` has the databases that keep offsets, PostgreSQL and SQLite, and Redis Streams as
+//! a source. `docs/guide/feeds.md` has examples, and the statements with which you skip or rewind.
+
+// | module | its job |
+// |---|---|
+// | `machine` | decides on the next step, without I/O; its header has the rules |
+// | `runner` | takes the steps |
+// | `partition` | passes their results to the machine, the health and the telemetry |
+// | `child` | calls the runner from an actor |
+// | `source` | checks what a source returns |
+// | `telemetry` | logs, measures and traces |
+//
+// `reachability/handlers` decides whether a failing handler is this replica's fault.
+
+mod child;
+mod consumer;
+mod failure;
+mod handler;
+mod machine;
+mod partition;
+mod runner;
+mod settings;
+mod source;
+mod telemetry;
+
+pub use consumer::Consumer;
+pub use handler::Handler;
+pub use leasehold_core::feed::{Gap, Record, Source};

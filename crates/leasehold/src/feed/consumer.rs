@@ -1,0 +1,166 @@
+//! The builder of a consumer, and the two ways to run it.
+
+use super::{
+    Handler, child,
+    runner::{Runner, Steps},
+    settings::Settings,
+};
+use crate::{BoxError, Term};
+use leasehold_core::feed::{Source, destination::Destination};
+use ractor::{ActorCell, SpawnErr};
+use std::{fmt, marker::PhantomData, time::Duration};
+
+/// Reads one partition of a feed, and commits each batch together with its offset.
+///
+/// `D` is the database, `S` the [`Source`], `H` the [`Handler`], and `Work` that of the handler.
+///
+/// # Examples
+/// ```ignore
+/// node.shards("ledger", 16).lead(move |shard, term| {
+///     let stream = Stream::new(redis.clone(), format!("events:{shard}"));
+///     Consumer::new(term, "ledger", stream, db.clone(), Ledger).run()
+/// })
+/// ```
+///
+/// # Guarantees
+/// * The statements of [`Handler::write`] take effect once for each record, in the order of the partition.
+/// * If a failover of the database loses commits, it loses their offsets too, and those records come again.
+/// * A record that keeps failing, a [`Gap`](super::Gap), and a feed that has records but no stored offset
+///   stall the partition. The consumer then tries again every 5 s, and keeps its term.
+/// * Outages of the source and of the database are waited out.
+/// * It holds one batch in memory, and a connection to the database only for a transaction.
+///
+/// # A broken replica
+/// In an election or a group, a replica is unfit, and hands all of that work to a fit one, if for 7 s it cannot
+/// use the database or read the source. The same applies if a partition stalls in its handler, and no other
+/// partition of this consumer commits on the replica meanwhile.
+///
+/// If the record fails on the next replica too, it counts as bad, and the first replica is fit again. So a bad
+/// record on an otherwise quiet replica moves that replica's work once. If the record succeeds there, the first
+/// replica gets no work that another can take for an hour. If its handler had worked before, it is tried again
+/// after ten minutes. A restart ends both.
+///
+/// A handler that hangs is noticed after four timeouts. Sources are watched by the consumer's name, so a
+/// replica that can read only some of its partitions stays fit.
+#[must_use = "a consumer does nothing until you call `run` or `spawn_linked`"]
+pub struct Consumer<D, S, H, Work = ()> {
+    term: Term,
+    name: String,
+    source: S,
+    database: D,
+    handler: H,
+    settings: Settings,
+    work: PhantomData<fn() -> Work>,
+}
+
+impl<D, S, H, Work> Consumer<D, S, H, Work>
+where
+    D: Destination,
+    S: Source,
+    H: Handler<D::Transaction, S::Value, Work>,
+    Work: Default + Send + 'static,
+{
+    /// Creates a consumer that works in `term`.
+    ///
+    /// The offset is stored under `name` and the name of the source, so a consumer with another name starts
+    /// anew. `name` has 1 to 190 bytes, and no control characters. The database is [opened](Term::open) under
+    /// it too.
+    ///
+    /// `database` is a `Database` of `leasehold-fence` for PostgreSQL or SQLite, or a `TestResource` of
+    /// `leasehold-test-cluster`. Its transactions have the session's default isolation level.
+    pub fn new(term: Term, name: impl Into<String>, source: S, database: D, handler: H) -> Self {
+        let settings = Settings::default();
+        Self { term, name: name.into(), source, database, handler, settings, work: PhantomData }
+    }
+
+    /// Sets the most records in one batch, from 1 to 100,000. The default is 100. A batch never waits to fill.
+    ///
+    /// A batch should take less time than the worker has to stop. Otherwise a deploy interrupts it, and its
+    /// [`prepare`](Handler::prepare) repeats.
+    pub const fn batch(mut self, records: usize) -> Self {
+        self.settings.batch = records;
+        self
+    }
+
+    /// Sets the time for each call of the handler or the source, and for a commit. The default is 30 s.
+    ///
+    /// PostgreSQL also ends a transaction that sends nothing for about the lease's ttl.
+    pub const fn timeout(mut self, timeout: Duration) -> Self {
+        self.settings.timeout = timeout;
+        self
+    }
+
+    /// Sets the longest pause between two reads of a quiet feed, from 1 ms to 1 min. The default is 250 ms. The
+    /// pauses begin at 20 ms after each batch, and double.
+    pub const fn poll(mut self, pause: Duration) -> Self {
+        self.settings.poll = pause;
+        self
+    }
+
+    /// Starts at the oldest record if no offset is stored.
+    ///
+    /// By default, a feed that has records stalls in that case, because a new name, a deleted row or the wrong
+    /// database would apply all of them again. Use this in tests, and if the handler is idempotent.
+    pub const fn start_at_oldest(mut self) -> Self {
+        self.settings.starts_at_oldest = true;
+        self
+    }
+
+    /// Consumes until the term is [asked to stop](Term::quiescing). It then finishes its batch, and returns.
+    ///
+    /// # Errors
+    /// * A name or a setting is out of its range.
+    /// * The database cannot be [opened](Term::open), or lacks the table of offsets or a right to it.
+    /// * [`Handler::committed`] has failed, or the term is over.
+    /// * Outside of an election or a group, nothing has succeeded for a minute. Such work cannot hand over, and
+    ///   would keep its lease from all other replicas.
+    pub async fn run(self) -> Result<(), BoxError> {
+        let term = self.term.clone();
+        run(term, self.into_steps()?).await
+    }
+
+    /// Runs the consumer as a child of `parent`, and returns before it has opened the database.
+    ///
+    /// The child fails with the errors of [`run`](Self::run), and a supervisor may start another. When it is
+    /// stopped, it first finishes its batch. So stop it in the parent's `post_stop`, and wait for it before you
+    /// stop the actors that its handler calls. While the term is asked to stop, it begins no batch.
+    ///
+    /// # Errors
+    /// A name or a setting is out of its range, or `parent` is stopping.
+    pub async fn spawn_linked(self, parent: ActorCell) -> Result<ActorCell, SpawnErr> {
+        child::spawn_linked(self.into_steps().map_err(SpawnErr::StartupFailed)?, parent).await
+    }
+
+    fn into_steps(self) -> Result<Box<dyn Steps>, BoxError> {
+        let Self { term, name, source, database, handler, settings, .. } = self;
+        Ok(Box::new(Runner::new(term, name, settings, source, database, handler)?))
+    }
+}
+
+async fn run(term: Term, mut steps: Box<dyn Steps>) -> Result<(), BoxError> {
+    while steps.has_doubt() || !term.is_quiescing() {
+        let pause = steps.take().await?;
+        if steps.is_progressing() {
+            term.heartbeat();
+        }
+        if pause.is_zero() {
+            // The source and the database may always be ready.
+            tokio::task::yield_now().await;
+        } else {
+            let _ = tokio::time::timeout(pause, term.quiescing()).await;
+        }
+    }
+    // The work of a guard is also asked to stop when its lease is lost.
+    term.check()?;
+    Ok(())
+}
+
+impl<D, S, H, Work> fmt::Debug for Consumer<D, S, H, Work> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Consumer")
+            .field("name", &self.name)
+            .field("term", &self.term)
+            .field("settings", &self.settings)
+            .finish_non_exhaustive()
+    }
+}

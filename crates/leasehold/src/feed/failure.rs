@@ -1,0 +1,117 @@
+//! Why a step of a consumer has failed, and what an operator can do about it.
+
+use crate::{BoxError, observe::failure::truncate, term::panic_text};
+use futures_util::FutureExt;
+use std::{fmt::Display, panic::AssertUnwindSafe, time::Duration};
+use tokio::time::timeout;
+
+/// The kinds of obstacle.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Cause {
+    /// The handler or its commit has failed for a batch.
+    Record,
+    /// The handler's `resume` has failed.
+    Resume,
+    /// The source does not continue at the offset, or has broken its contract.
+    Gap,
+    /// The feed has records, and nobody has said where to start.
+    Start,
+    /// The source cannot be read.
+    Source,
+    /// One of the consumer's own statements has failed.
+    Database,
+}
+
+impl Cause {
+    /// Returns the value for logs and metrics.
+    pub(super) const fn as_str(self) -> &'static str {
+        match self {
+            Self::Record => "record",
+            Self::Resume => "resume",
+            Self::Gap => "gap",
+            Self::Start => "start",
+            Self::Source => "source",
+            Self::Database => "database",
+        }
+    }
+
+    pub(super) const fn is_handler(self) -> bool {
+        matches!(self, Self::Record | Self::Resume)
+    }
+
+    /// Returns whether the fault usually hits all partitions at once.
+    pub(super) const fn is_outage(self) -> bool {
+        matches!(self, Self::Source | Self::Database)
+    }
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct Failure {
+    pub(super) cause: Cause,
+    /// At most 1 KiB, and without a NUL, which a column of text refuses.
+    pub(super) error: String,
+    /// The position that passes over the obstacle.
+    pub(super) skip_to: Option<String>,
+}
+
+impl Failure {
+    pub(super) fn new(cause: Cause, error: impl Display) -> Self {
+        let error = truncate(&error.to_string().replace('\0', "\\0")).into_owned();
+        Self { cause, error, skip_to: None }
+    }
+
+    pub(super) fn with_skip_to(self, skip_to: Option<&str>) -> Self {
+        Self { skip_to: skip_to.map(str::to_owned), ..self }
+    }
+
+    /// Returns the error, and the step that it is from.
+    pub(super) fn describe(&self) -> String {
+        let step = match self.cause {
+            Cause::Record => "the next record fails: ",
+            Cause::Resume => "the handler cannot resume: ",
+            Cause::Gap | Cause::Start => "",
+            Cause::Source => "the source cannot be read: ",
+            Cause::Database => "the offset cannot be kept: ",
+        };
+        format!("{step}{}", self.error)
+    }
+
+    /// Returns the description and the remedy of a stall.
+    pub(super) fn explain(&self) -> String {
+        let remedy = match self.cause {
+            Cause::Record => "; mend the cause, or skip the record with SET position = skip_to",
+            Cause::Gap if self.skip_to.is_some() => {
+                "; if this is the right feed, accept the loss with SET position = skip_to"
+            }
+            Cause::Start => {
+                "; copy the position that it had under another name, or start at the oldest record with SET \
+                 position = ''"
+            }
+            _ => "",
+        };
+        self.describe() + remedy
+    }
+}
+
+/// Runs the user's code, and turns its panic into an error. `subject` names that code.
+pub(super) async fn catch_panic<T>(
+    subject: &str,
+    call: impl Future<Output = Result<T, BoxError>>,
+) -> Result<T, BoxError> {
+    match AssertUnwindSafe(call).catch_unwind().await {
+        Ok(result) => result,
+        Err(panic) => Err(panic_text(subject, &*panic).as_ref().into()),
+    }
+}
+
+/// Like [`catch_panic`], with a timeout.
+pub(super) async fn call<T>(
+    subject: &str,
+    limit: Duration,
+    call: impl Future<Output = Result<T, BoxError>>,
+) -> Result<T, BoxError> {
+    match timeout(limit, catch_panic(subject, call)).await {
+        Ok(result) => result,
+        Err(_elapsed) => Err(format!("{subject} has not returned within {limit:?}").into()),
+    }
+}

@@ -1,0 +1,264 @@
+//! Decides what a consumer does next. It has no clock and no I/O.
+//!
+//! # Rules
+//! 1. Each write compares the stored position with the one that the consumer knows (I36). So it notices a lost
+//!    commit, an operator's change and a second consumer before the handler writes.
+//! 2. The row is loaded again after a failure, and every 10 s on a quiet feed. Loading waits for a commit in
+//!    doubt, so the row then says whether that has happened.
+//! 3. If anything else has moved the position, the handler resumes before it gets another record.
+//! 4. A row without a position starts by itself only in an empty feed, where no record can be applied twice.
+//! 5. After a failed batch, the next has one record (`batch_size`). So all records before a bad one are
+//!    committed.
+//! 6. Any other failure is repeated, after pauses that grow to 5 s. From the third in a row, the partition is
+//!    *stalled*, and its row says why. Nothing is ever skipped.
+
+mod batch_size;
+#[cfg(test)]
+mod tests;
+
+use super::{
+    failure::{Cause, Failure},
+    settings::Settings,
+};
+use batch_size::BatchSize;
+use leasehold_core::feed::destination::{OLDEST, Row, UNDECIDED};
+use std::time::Duration;
+use tokio::time::Instant;
+
+/// A quiet feed loads its row this often, to notice a rewind or a lost commit.
+const RELOAD_INTERVAL: Duration = Duration::from_secs(10);
+/// The first pause of a quiet feed. Each further one is twice as long, up to the setting `poll`.
+const MIN_POLL: Duration = Duration::from_millis(20);
+const MIN_BACKOFF: Duration = Duration::from_millis(200);
+/// After an outage, all replicas must try again while they still decline each other's handoffs.
+const MAX_BACKOFF: Duration = Duration::from_secs(5);
+/// Fewer failures in a row are ordinary, as after a deadlock.
+const STALL_AFTER: u32 = 3;
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) enum Step {
+    /// Load the row.
+    Load,
+    /// Write a stall into the row, or clear one. The position stays.
+    Report(Row),
+    /// Choose the first position.
+    Start,
+    /// Call the handler's `resume`.
+    Resume,
+    /// Read and commit up to this many records.
+    Consume { limit: usize },
+}
+
+/// What a loaded row has shown.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) enum Loaded {
+    AsExpected,
+    /// The commit in doubt has happened.
+    Committed,
+    /// Something else has changed the position.
+    Moved {
+        from: String,
+    },
+}
+
+pub(super) struct Machine {
+    replica: String,
+    poll: Duration,
+    /// The row as it was last loaded or written.
+    row: Row,
+    /// When the database last confirmed the position. `None` if the row must be loaded.
+    confirmed_at: Option<Instant>,
+    /// Whether the handler's memory belongs to the position.
+    is_resumed: bool,
+    /// The position that a commit without an answer may have stored.
+    doubt: Option<String>,
+    batch_size: BatchSize,
+    /// The failures since the last progress. Those of batches of several records do not count.
+    failures: u32,
+    /// The last of these failures, if they are enough for a stall.
+    stall: Option<Failure>,
+    /// Whether the row may show something else than `stall`.
+    is_report_due: bool,
+    /// The reads without a record since the last commit.
+    quiet_reads: u32,
+    /// The pause before the next step.
+    pause: Duration,
+    /// The time of the start, of the last commit, or of the last read of a quiet feed.
+    progressed_at: Instant,
+}
+
+impl Machine {
+    pub(super) fn new(replica: String, settings: &Settings, now: Instant) -> Self {
+        Self {
+            replica,
+            poll: settings.poll,
+            row: Row::at(UNDECIDED),
+            confirmed_at: None,
+            is_resumed: false,
+            doubt: None,
+            batch_size: BatchSize::new(settings.batch),
+            failures: 0,
+            stall: None,
+            is_report_due: false,
+            quiet_reads: 0,
+            pause: Duration::ZERO,
+            progressed_at: now,
+        }
+    }
+
+    /// Returns the next step. A report is tried only once, so that one that fails does not hold up the records.
+    pub(super) fn next_step(&mut self, now: Instant) -> Step {
+        if self.confirmed_at.is_none_or(|at| now - at >= RELOAD_INTERVAL) {
+            return Step::Load;
+        }
+        if std::mem::take(&mut self.is_report_due) {
+            let report = self.report();
+            if report != self.row {
+                return Step::Report(report);
+            }
+        }
+        if self.row.position == UNDECIDED {
+            Step::Start
+        } else if self.is_resumed {
+            Step::Consume { limit: self.batch_size.get() }
+        } else {
+            Step::Resume
+        }
+    }
+
+    /// Returns the pause after the last step.
+    pub(super) fn take_pause(&mut self) -> Duration {
+        std::mem::take(&mut self.pause)
+    }
+
+    pub(super) const fn row(&self) -> &Row {
+        &self.row
+    }
+
+    /// Returns the position as a source and a handler know it.
+    pub(super) fn offset(&self) -> Option<&str> {
+        if self.row.position == OLDEST { None } else { Some(&self.row.position) }
+    }
+
+    pub(super) const fn stall(&self) -> Option<&Failure> {
+        self.stall.as_ref()
+    }
+
+    pub(super) const fn has_doubt(&self) -> bool {
+        self.doubt.is_some()
+    }
+
+    pub(super) fn time_without_progress(&self, now: Instant) -> Duration {
+        now - self.progressed_at
+    }
+
+    /// Returns what the row should say.
+    pub(super) fn report(&self) -> Row {
+        let mut row = Row::at(&self.row.position);
+        let Some(stall) = &self.stall else { return row };
+        row.error = Some(stall.explain());
+        row.skip_to.clone_from(&stall.skip_to);
+        row.failed_on = Some(self.replica.clone());
+        // Another `skip_to` is that of an earlier obstacle.
+        if self.row.skip_to == stall.skip_to {
+            let earlier = [&self.row.failed_on, &self.row.also_failed_on];
+            row.also_failed_on = earlier.into_iter().flatten().find(|other| **other != self.replica).cloned();
+        }
+        row
+    }
+
+    pub(super) fn on_loaded(&mut self, row: Row, now: Instant) -> Loaded {
+        // A commit clears the error. With one, the position is that of an operator who has skipped the record.
+        if self.doubt.take().is_some_and(|position| position == row.position) && row.error.is_none() {
+            self.on_committed(row.position, now);
+            return Loaded::Committed;
+        }
+        let from = std::mem::replace(&mut self.row, row).position;
+        self.confirmed_at = Some(now);
+        if from == self.row.position {
+            return Loaded::AsExpected;
+        }
+        self.is_resumed = false;
+        if from == UNDECIDED && self.stall.is_none() {
+            // This is the first position of the term, and its stall may be that of the last term.
+            self.failures = 0;
+            return Loaded::AsExpected;
+        }
+        self.clear_stall();
+        Loaded::Moved { from }
+    }
+
+    /// A report, or the first position, was stored.
+    pub(super) fn on_written(&mut self, row: Row) {
+        if row.position != self.row.position {
+            self.clear_stall();
+        }
+        self.row = row;
+    }
+
+    pub(super) const fn on_resumed(&mut self) {
+        self.is_resumed = true;
+    }
+
+    /// A write has found another position in the row, and so fails. The position may be back when it is loaded.
+    pub(super) const fn on_conflict(&mut self) {
+        self.is_resumed = false;
+    }
+
+    /// The source has no new record.
+    pub(super) fn on_quiet(&mut self, now: Instant) {
+        self.clear_stall();
+        self.progressed_at = now;
+        self.pause = doubled(MIN_POLL, self.quiet_reads).min(self.poll);
+        self.quiet_reads = self.quiet_reads.saturating_add(1);
+    }
+
+    pub(super) fn on_committed(&mut self, position: String, now: Instant) {
+        self.row = Row::at(position);
+        self.confirmed_at = Some(now);
+        self.progressed_at = now;
+        self.quiet_reads = 0;
+        self.batch_size.on_commit();
+        self.clear_stall();
+    }
+
+    /// The commit of a batch that ends at `position` got no answer. That batch fails too, because the server
+    /// may have ended its transaction.
+    pub(super) fn on_doubt(&mut self, position: String) {
+        self.doubt = Some(position);
+    }
+
+    /// A batch of several records has failed, so none of them can be blamed yet.
+    pub(super) fn on_batch_failed(&mut self, records: usize) {
+        self.batch_size.on_failure(records);
+        self.confirmed_at = None;
+    }
+
+    pub(super) fn on_failure(&mut self, failure: Failure) {
+        // A read may have been too large for its time.
+        if matches!(failure.cause, Cause::Record | Cause::Source) {
+            self.batch_size.on_failure(self.batch_size.get());
+        }
+        // An outage of the source says nothing about the row, and hits all partitions at once.
+        if failure.cause != Cause::Source {
+            self.confirmed_at = None;
+        }
+        self.pause = doubled(MIN_BACKOFF, self.failures).min(MAX_BACKOFF);
+        self.failures = self.failures.saturating_add(1);
+        if self.failures >= STALL_AFTER {
+            // A database that fails can hardly store that, and the row may show a more lasting obstacle.
+            self.is_report_due = failure.cause != Cause::Database;
+            self.stall = Some(failure);
+        }
+    }
+
+    fn clear_stall(&mut self) {
+        self.failures = 0;
+        self.stall = None;
+        self.is_report_due = true;
+    }
+}
+
+fn doubled(duration: Duration, times: u32) -> Duration {
+    duration.saturating_mul(2_u32.saturating_pow(times))
+}

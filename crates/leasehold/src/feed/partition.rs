@@ -1,0 +1,232 @@
+//! The part of a running consumer that is independent of the user's types. It passes the result of each step
+//! to the machine, and what the machine makes of it to the replica's health and to the telemetry.
+
+use super::{
+    failure::{Cause, Failure, call},
+    machine::{Loaded, Machine},
+    settings::{Settings, validate_key},
+    source::source_failure,
+    telemetry::Telemetry,
+};
+use crate::{
+    BoxError, Term,
+    observe::{failure::Failure as SpanFailure, spans::PendingSpan},
+    reachability::{HandlerHealth, Monitor, Peek, Probe},
+    support::supervision::error_text,
+    term::StopRequest,
+};
+use leasehold_core::{
+    Mark, ResourceName,
+    feed::{
+        Gap,
+        destination::{Key, Row},
+    },
+};
+use std::{
+    sync::Arc,
+    time::{Duration, SystemTime},
+};
+use tokio::time::Instant;
+
+/// A hold cannot hand over. If it stalled for ever, one broken replica would block the lease for all.
+const MAX_STALL_OF_HOLD: Duration = Duration::from_mins(1);
+
+/// Why a step has ended early.
+pub(super) enum Halt {
+    /// The term is asked to stop.
+    Stopping,
+    /// Something else has moved the position.
+    Conflict,
+    Failed(Failure),
+    /// The consumer ends with this error.
+    Fatal(BoxError),
+}
+
+impl From<Failure> for Halt {
+    fn from(failure: Failure) -> Self {
+        Self::Failed(failure)
+    }
+}
+
+pub(super) struct Partition {
+    pub(super) term: Term,
+    stop: StopRequest,
+    pub(super) key: Key,
+    pub(super) settings: Settings,
+    pub(super) machine: Machine,
+    pub(super) telemetry: Telemetry,
+    database: Arc<dyn Peek>,
+    handler_health: Arc<HandlerHealth>,
+    /// The monitors run for as long as a term has them, and for an hour afterwards. A hold has none.
+    source_monitor: Option<Arc<Monitor>>,
+    _handler_monitor: Option<Arc<Monitor>>,
+    /// Whether the handler's health knows of the present stall.
+    has_given_evidence: bool,
+    /// Whether a stop has used up its time to find out the outcome of the commit in doubt.
+    has_given_up_doubt: bool,
+}
+
+impl Partition {
+    pub(super) fn new(
+        term: Term,
+        key: Key,
+        settings: Settings,
+        source: Arc<dyn Probe>,
+        database: Arc<dyn Peek>,
+    ) -> Result<Self, BoxError> {
+        settings.validate()?;
+        let name = validate_key(&key)?;
+        let mark_of = |resource| Mark { resource, lease: term.name().clone() };
+        let source_mark = mark_of(ResourceName::new(format!("{name}.source"))?);
+        let handler_mark = mark_of(ResourceName::new(format!("{name}.handler"))?);
+        let monitors = term.work.monitors();
+        let handler_health =
+            monitors.map_or_else(Arc::default, |(monitors, _)| monitors.handler_health(&name));
+        Ok(Self {
+            stop: StopRequest::of(&term),
+            machine: Machine::new(term.replica().to_string(), &settings, Instant::now()),
+            telemetry: Telemetry::new(&term, mark_of(name), &key.source),
+            source_monitor: term.monitor(&source_mark, source),
+            _handler_monitor: term.monitor(&handler_mark, handler_health.clone()),
+            handler_health,
+            database,
+            has_given_evidence: false,
+            has_given_up_doubt: false,
+            term,
+            key,
+            settings,
+        })
+    }
+
+    pub(super) const fn has_doubt(&self) -> bool {
+        self.machine.has_doubt() && !self.has_given_up_doubt
+    }
+
+    pub(super) fn is_stopping(&self) -> bool {
+        self.stop.is_made()
+    }
+
+    /// Runs a wait that a request to stop cuts short, unless it is needed to finish a batch.
+    pub(super) async fn unless_stopping<T>(
+        &self,
+        wait: impl Future<Output = Result<T, Halt>>,
+    ) -> Result<T, Halt> {
+        tokio::select! {
+            biased;
+            () = self.stop.made(), if !self.has_doubt() => Err(Halt::Stopping),
+            result = wait => result,
+        }
+    }
+
+    /// Calls the source, unless the term is asked to stop.
+    pub(super) async fn ask_source<T>(
+        &self,
+        request: impl Future<Output = Result<T, BoxError>>,
+    ) -> Result<T, Halt> {
+        let request = async { Ok(call("the source", self.settings.timeout, request).await) };
+        let result = self.unless_stopping(request).await?;
+        if let Some(monitor) = &self.source_monitor
+            && result.as_ref().err().is_none_or(|error| error.is::<Gap>())
+        {
+            monitor.on_answer();
+        }
+        result.map_err(|error| source_failure(&error).into())
+    }
+
+    /// `oldest` is the time of the oldest record that is not committed.
+    pub(super) fn on_read(&mut self, oldest: Option<SystemTime>) {
+        if self.telemetry.set_oldest(oldest) {
+            // The handler may take long, and the lag should rise meanwhile.
+            self.telemetry.measure(&self.machine);
+        }
+    }
+
+    pub(super) fn on_loaded(&mut self, row: Row) -> Loaded {
+        self.has_given_up_doubt = false;
+        let loaded = self.machine.on_loaded(row, Instant::now());
+        if let Loaded::Moved { from } = &loaded {
+            self.telemetry.log_moved(from, &self.machine.row().position);
+        }
+        loaded
+    }
+
+    pub(super) fn on_committed(&mut self, records: usize) {
+        self.handler_health.on_commit();
+        self.telemetry.on_committed(records);
+    }
+
+    pub(super) fn on_batch_failed(&mut self, records: usize, failure: &Failure) {
+        self.machine.on_batch_failed(records);
+        self.telemetry.warn("a batch has failed; its records are tried again", &failure.error);
+    }
+
+    /// Takes the result of any step.
+    pub(super) fn on_step(&mut self, result: Result<(), Halt>) -> Result<(), BoxError> {
+        match result {
+            Ok(()) | Err(Halt::Stopping) => {}
+            Err(Halt::Conflict) => {
+                self.machine.on_conflict();
+                self.on_failure(Failure::new(
+                    Cause::Database,
+                    "the row no longer has the position that was read",
+                ))?;
+            }
+            Err(Halt::Failed(failure)) => self.on_failure(failure)?,
+            Err(Halt::Fatal(error)) => return Err(self.fatal(&error_text(&*error))),
+        }
+        if self.has_given_evidence && self.machine.stall().is_none() {
+            self.has_given_evidence = false;
+            self.handler_health.withdraw(&self.key);
+        }
+        self.telemetry.on_step(&self.machine);
+        Ok(())
+    }
+
+    fn on_failure(&mut self, failure: Failure) -> Result<(), BoxError> {
+        let is_stopping = self.is_stopping();
+        self.has_given_up_doubt = is_stopping && failure.cause == Cause::Database;
+        self.machine.on_failure(failure.clone());
+        if self.machine.stall().is_none() || failure.cause.is_outage() {
+            self.telemetry.warn("a step of a consumer has failed; it is tried again", &failure.describe());
+        }
+        if self.machine.stall().is_none() || is_stopping {
+            return Ok(());
+        }
+
+        let is_hold = self.term.work.leadership().is_none();
+        if is_hold && self.machine.time_without_progress(Instant::now()) >= MAX_STALL_OF_HOLD {
+            return Err(self.fatal(&failure.explain()));
+        }
+        if failure.cause.is_handler() {
+            self.give_evidence(&failure);
+        }
+        Ok(())
+    }
+
+    fn give_evidence(&mut self, failure: &Failure) {
+        let report = self.machine.report();
+        if report.also_failed_on.is_some() {
+            self.handler_health.withdraw(&self.key);
+        } else if self.has_given_evidence {
+            self.handler_health.on_repetition(&self.key);
+        } else {
+            self.handler_health.on_stall(&self.key, &report.position, &failure.error, self.database.clone());
+            self.has_given_evidence = true;
+        }
+    }
+
+    fn fatal(&self, error: &str) -> BoxError {
+        format!("the consumer {} of {} has ended: {error}", self.key.consumer, self.key.source).into()
+    }
+
+    pub(super) fn end_span(span: PendingSpan, result: &Result<(), Halt>) {
+        match result {
+            Ok(()) => span.end("committed", None),
+            Err(Halt::Conflict | Halt::Stopping) => span.end("moved", None),
+            Err(Halt::Failed(failure)) => {
+                span.end("failed", Some(&SpanFailure::new(failure.cause.as_str(), &failure.error)));
+            }
+            Err(Halt::Fatal(error)) => span.end("failed", Some(&SpanFailure::new("ended", error))),
+        }
+    }
+}

@@ -1,0 +1,273 @@
+//! Takes the steps that the machine decides on: it calls the source, the database and the handler.
+
+use super::{
+    Handler,
+    failure::{Cause, Failure, call},
+    machine::{Loaded, Step},
+    partition::{Halt, Partition},
+    settings::{Settings, validate_offset},
+    source::{SourceProbe, validate_batch},
+};
+use crate::{BoxError, Term, observe::resources::cause_of, support::supervision::error_text};
+use leasehold_core::{
+    BoxFuture, FencedError,
+    feed::{
+        Record, Source,
+        destination::{Destination, Key, OLDEST, Row},
+    },
+};
+use std::{sync::Arc, time::Duration};
+use tokio::time::{Instant, timeout};
+use tracing::Instrument;
+
+/// How often a consumer whose term is asked to stop looks whether that request was withdrawn.
+const STOP_POLL: Duration = Duration::from_millis(100);
+
+/// A [`Runner`] without its types.
+pub(super) trait Steps: Send {
+    /// Takes one step, and returns the pause before the next. An error ends the consumer.
+    fn take(&mut self) -> BoxFuture<'_, Result<Duration, BoxError>>;
+
+    /// Returns whether the outcome of the last commit is still unknown. The next step finds it out, even in a stop.
+    fn has_doubt(&self) -> bool;
+
+    /// Returns whether the partition is not stalled.
+    fn is_progressing(&self) -> bool;
+}
+
+pub(super) struct Runner<D: Destination, S, H, Work> {
+    partition: Partition,
+    database: D,
+    /// `None` until the first step. Opening waits out an outage, which must not delay the start of a parent.
+    opened: Option<D::Handle>,
+    source: Arc<S>,
+    handler: H,
+    /// The work of the batch whose commit is in doubt, and its number of records.
+    batch_in_doubt: Option<(Work, usize)>,
+}
+
+impl<D, S, H, Work> Steps for Runner<D, S, H, Work>
+where
+    D: Destination,
+    S: Source,
+    H: Handler<D::Transaction, S::Value, Work>,
+    Work: Default + Send + 'static,
+{
+    fn take(&mut self) -> BoxFuture<'_, Result<Duration, BoxError>> {
+        Box::pin(async {
+            self.partition.term.check()?;
+            if self.partition.is_stopping() && !self.has_doubt() {
+                return Ok(STOP_POLL);
+            }
+            let result = match self.partition.machine.next_step(Instant::now()) {
+                Step::Load => self.load().await,
+                Step::Report(row) => self.write_row(row).await,
+                Step::Start => self.start().await,
+                Step::Resume => self.resume().await,
+                Step::Consume { limit } => self.consume(limit).await,
+            };
+            self.partition.on_step(result)?;
+            Ok(self.partition.machine.take_pause())
+        })
+    }
+
+    fn has_doubt(&self) -> bool {
+        self.partition.has_doubt()
+    }
+
+    fn is_progressing(&self) -> bool {
+        self.partition.machine.stall().is_none()
+    }
+}
+
+impl<D, S, H, Work> Runner<D, S, H, Work>
+where
+    D: Destination,
+    S: Source,
+    H: Handler<D::Transaction, S::Value, Work>,
+    Work: Default + Send + 'static,
+{
+    pub(super) fn new(
+        term: Term,
+        name: String,
+        settings: Settings,
+        source: S,
+        database: D,
+        handler: H,
+    ) -> Result<Self, BoxError> {
+        let key = Key { consumer: name, source: source.name().to_owned() };
+        let source = Arc::new(source);
+        let source_probe = Arc::new(SourceProbe(source.clone()));
+        let partition = Partition::new(term, key, settings, source_probe, Arc::new(database.clone()))?;
+        Ok(Self { partition, database, opened: None, source, handler, batch_in_doubt: None })
+    }
+
+    /// Waits out an outage, until the term has little time left to stop.
+    async fn begin(opened: Option<&D::Handle>) -> Result<D::Transaction, Halt> {
+        let opened = opened.expect("the first step loads the row, which opens the database");
+        D::begin(opened).await.map_err(|error| match error {
+            FencedError::Failed(_) => Failure::new(Cause::Database, cause_of(&error)).into(),
+            error => Halt::Fatal(error.into()),
+        })
+    }
+
+    /// Replaces the row in the transaction, if nothing else has moved the position.
+    async fn swap(
+        partition: &Partition,
+        database: &D,
+        mut tx: D::Transaction,
+        row: &Row,
+    ) -> Result<D::Transaction, Halt> {
+        let swap = database.swap(&mut tx, &partition.key, &partition.machine.row().position, row);
+        if own_statement(partition.settings.timeout, swap).await? { Ok(tx) } else { Err(Halt::Conflict) }
+    }
+
+    async fn load(&mut self) -> Result<(), Halt> {
+        let partition = &mut self.partition;
+        let limit = partition.settings.timeout;
+        if self.opened.is_none() {
+            let open = partition.term.open(&partition.key.consumer, self.database.clone());
+            let open = async { open.await.map_err(|error| Halt::Fatal(error.into())) };
+            self.opened = Some(partition.unless_stopping(open).await?);
+        }
+        let mut tx = partition.unless_stopping(Self::begin(self.opened.as_ref())).await?;
+        let row = own_statement(limit, self.database.load(&mut tx, &partition.key)).await?;
+        own_commit(limit, D::commit(tx)).await?;
+
+        let batch = self.batch_in_doubt.take();
+        if let (Loaded::Committed, Some((work, records))) = (partition.on_loaded(row), batch) {
+            self.finish_batch(work, records).await?;
+        }
+        Ok(())
+    }
+
+    async fn write_row(&mut self, row: Row) -> Result<(), Halt> {
+        let partition = &mut self.partition;
+        let tx = partition.unless_stopping(Self::begin(self.opened.as_ref())).await?;
+        let tx = Self::swap(partition, &self.database, tx, &row).await?;
+        own_commit(partition.settings.timeout, D::commit(tx)).await?;
+        partition.machine.on_written(row);
+        Ok(())
+    }
+
+    async fn start(&mut self) -> Result<(), Halt> {
+        // The end comes first. A record that is added later then follows it, or is seen by the read.
+        let end = self.partition.ask_source(async { self.source.end_offset().await }).await?;
+        if let Some(end) = &end {
+            validate_offset(end).map_err(|error| Failure::new(Cause::Gap, error))?;
+        }
+        let position = if self.read(None, 1).await?.is_empty() {
+            end.unwrap_or_else(|| OLDEST.to_owned())
+        } else if self.partition.settings.starts_at_oldest {
+            OLDEST.to_owned()
+        } else {
+            let error = "the feed has records, but this consumer has no offset in it";
+            return Err(Failure::new(Cause::Start, error).into());
+        };
+        self.write_row(Row::at(position)).await
+    }
+
+    async fn resume(&mut self) -> Result<(), Halt> {
+        let partition = &mut self.partition;
+        let limit = partition.settings.timeout;
+        let tx = partition.unless_stopping(Self::begin(self.opened.as_ref())).await?;
+        // The row stays locked, so the handler reads the data of exactly this position.
+        let mut tx = Self::swap(partition, &self.database, tx, partition.machine.row()).await?;
+        let offset = partition.machine.offset();
+        let resume = call("`resume`", limit, async { self.handler.resume(&mut tx, offset).await });
+        resume.await.map_err(|error| Failure::new(Cause::Resume, error_text(&*error)))?;
+        commit(limit, D::commit(tx)).await.map_err(|error| Failure::new(Cause::Resume, cause_of(&error)))?;
+        partition.machine.on_resumed();
+        Ok(())
+    }
+
+    async fn read(&mut self, after: Option<&str>, limit: usize) -> Result<Vec<Record<S::Value>>, Halt> {
+        let records = self.partition.ask_source(async { self.source.read(after, limit).await }).await?;
+        let offsets: Vec<_> = records.iter().map(|record| record.offset.as_str()).collect();
+        validate_batch(&offsets, after, limit).map_err(|error| Failure::new(Cause::Gap, error))?;
+        self.partition.on_read(records.first().and_then(|record| record.time));
+        Ok(records)
+    }
+
+    async fn consume(&mut self, limit: usize) -> Result<(), Halt> {
+        let after = self.partition.machine.offset().map(str::to_owned);
+        let records = self.read(after.as_deref(), limit).await?;
+        let Some(last) = records.last() else {
+            self.partition.machine.on_quiet(Instant::now());
+            return Ok(());
+        };
+        self.partition.term.check().map_err(|lost| Halt::Fatal(lost.into()))?;
+
+        let mut traces = records.iter().map(|record| &record.trace);
+        let span = self.partition.telemetry.batch_span(records.len(), &last.offset, &mut traces);
+        let result = self.apply(&records, &last.offset).instrument(span.clone()).await;
+        Partition::end_span(span, &result);
+        match result {
+            Err(Halt::Failed(failure)) if failure.cause == Cause::Record && records.len() > 1 => {
+                self.partition.on_batch_failed(records.len(), &failure);
+                Ok(())
+            }
+            result => result,
+        }
+    }
+
+    /// Commits a batch that ends at the offset `last`.
+    async fn apply(&mut self, records: &[Record<S::Value>], last: &str) -> Result<(), Halt> {
+        let limit = self.partition.settings.timeout;
+        let failure = |error: String| Failure::new(Cause::Record, error).with_skip_to(Some(last));
+
+        let prepare = call("`prepare`", limit, async { self.handler.prepare(records).await });
+        let mut work = prepare.await.map_err(|error| failure(error_text(&*error)))?;
+
+        let tx = Self::begin(self.opened.as_ref()).await?;
+        let mut tx = Self::swap(&self.partition, &self.database, tx, &Row::at(last)).await?;
+        let write = call("`write`", limit, async { self.handler.write(&mut tx, records, &mut work).await });
+        write.await.map_err(|error| failure(error_text(&*error)))?;
+
+        if let Err(error) = commit(limit, D::commit(tx)).await {
+            if error.is_unknown() {
+                self.partition.machine.on_doubt(last.to_owned());
+                self.batch_in_doubt = Some((work, records.len()));
+            }
+            return Err(failure(cause_of(&error)).into());
+        }
+        self.partition.machine.on_committed(last.to_owned(), Instant::now());
+        self.finish_batch(work, records.len()).await
+    }
+
+    async fn finish_batch(&mut self, work: Work, records: usize) -> Result<(), Halt> {
+        self.partition.on_committed(records);
+        let limit = self.partition.settings.timeout;
+        call("`committed`", limit, async { self.handler.committed(work).await }).await.map_err(Halt::Fatal)
+    }
+}
+
+async fn own_statement<T>(
+    limit: Duration,
+    statement: impl Future<Output = Result<T, FencedError>>,
+) -> Result<T, Halt> {
+    let error = match timeout(limit, statement).await {
+        Ok(Ok(value)) => return Ok(value),
+        Ok(Err(error)) if error.is_unknown() => cause_of(&error),
+        Ok(Err(error)) => return Err(Halt::Fatal(cause_of(&error).into())),
+        Err(_elapsed) => format!("no answer within {limit:?}; a transaction may have locked its row"),
+    };
+    Err(Failure::new(Cause::Database, error).into())
+}
+
+async fn own_commit(
+    limit: Duration,
+    work: impl Future<Output = Result<(), FencedError>>,
+) -> Result<(), Halt> {
+    commit(limit, work).await.map_err(|error| Failure::new(Cause::Database, cause_of(&error)).into())
+}
+
+async fn commit(
+    limit: Duration,
+    commit: impl Future<Output = Result<(), FencedError>>,
+) -> Result<(), FencedError> {
+    match timeout(limit, commit).await {
+        Ok(result) => result,
+        Err(_elapsed) => Err(FencedError::unknown(format!("the commit got no answer within {limit:?}"))),
+    }
+}

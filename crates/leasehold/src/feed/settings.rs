@@ -1,0 +1,79 @@
+//! The settings of a consumer, and the limits of its names and offsets.
+
+use leasehold_core::{
+    ResourceName,
+    feed::destination::{Key, UNDECIDED},
+};
+use std::time::Duration;
+
+const MAX_BATCH: usize = 100_000;
+/// A longer pause would look like a stall.
+const MAX_POLL: Duration = Duration::from_mins(1);
+/// Leaves room in the name of a resource for the suffixes of the consumer's health checks.
+const MAX_CONSUMER_BYTES: usize = 190;
+/// Keeps the key of a row within the limit of PostgreSQL's indexes.
+const MAX_TEXT_BYTES: usize = 1024;
+
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Settings {
+    pub(super) batch: usize,
+    pub(super) timeout: Duration,
+    pub(super) poll: Duration,
+    pub(super) starts_at_oldest: bool,
+}
+
+impl Default for Settings {
+    fn default() -> Self {
+        Self {
+            batch: 100,
+            timeout: Duration::from_secs(30),
+            poll: Duration::from_millis(250),
+            starts_at_oldest: false,
+        }
+    }
+}
+
+impl Settings {
+    pub(super) fn validate(&self) -> Result<(), String> {
+        if !(1..=MAX_BATCH).contains(&self.batch) {
+            return Err(format!(
+                "a consumer's batch must be 1 to {MAX_BATCH} records, but is {}",
+                self.batch
+            ));
+        }
+        if self.timeout.is_zero() {
+            return Err("a consumer's timeout must not be zero".to_owned());
+        }
+        if !(Duration::from_millis(1)..=MAX_POLL).contains(&self.poll) {
+            return Err(format!("a consumer's poll must be 1 ms to 1 min, but is {:?}", self.poll));
+        }
+        Ok(())
+    }
+}
+
+/// Checks both names, and returns the name under which the database is opened.
+pub(super) fn validate_key(Key { consumer, source }: &Key) -> Result<ResourceName, String> {
+    if consumer.len() > MAX_CONSUMER_BYTES {
+        let bytes = consumer.len();
+        return Err(format!("a consumer's name may have {MAX_CONSUMER_BYTES} bytes, but has {bytes}"));
+    }
+    if !can_store(source) {
+        return Err(format!("a source's name must have 1 to {MAX_TEXT_BYTES} bytes, and no NUL"));
+    }
+    ResourceName::new(consumer.as_str())
+        .map_err(|error| format!("cannot use this name for a consumer: {error}"))
+}
+
+pub(super) fn validate_offset(offset: &str) -> Result<(), String> {
+    if can_store(offset) && offset != UNDECIDED {
+        return Ok(());
+    }
+    Err(format!(
+        "the source has returned an offset that is empty, is `{UNDECIDED}`, contains a NUL, or has more than \
+         {MAX_TEXT_BYTES} bytes; mend the source"
+    ))
+}
+
+fn can_store(text: &str) -> bool {
+    (1..=MAX_TEXT_BYTES).contains(&text.len()) && !text.contains('\0')
+}

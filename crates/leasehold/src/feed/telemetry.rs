@@ -1,0 +1,137 @@
+//! The log lines, measurements and spans of one partition.
+
+use super::{failure::Failure, machine::Machine};
+use crate::{
+    Term,
+    observe::{Measurement, resources::ResourceTelemetry, spans::PendingSpan, telemetry},
+};
+use leasehold_core::{Fence, Mark, ReplicaId, TraceContext};
+use std::{
+    sync::Arc,
+    time::{Duration, SystemTime},
+};
+use tokio::time::Instant;
+
+/// A stall is logged again this often. Each partition has a line of its own.
+const STALL_LOG_INTERVAL: Duration = Duration::from_mins(5);
+/// OpenTelemetry's default limit for the links of a span.
+const MAX_LINKS: usize = 128;
+
+pub(super) struct Telemetry {
+    node: Arc<ResourceTelemetry>,
+    /// The consumer's name and the lease.
+    mark: Mark,
+    source: String,
+    replica: ReplicaId,
+    fence: Fence,
+    /// When the oldest record that waits was produced.
+    oldest: Option<SystemTime>,
+    /// The records that were committed since the last measurement.
+    committed: usize,
+    /// The stall that was logged last, and when.
+    logged_stall: Option<(Failure, Instant)>,
+}
+
+impl Telemetry {
+    pub(super) fn new(term: &Term, mark: Mark, source: &str) -> Self {
+        let mut telemetry = Self {
+            node: term.claim.resource_telemetry.clone(),
+            mark,
+            source: source.to_owned(),
+            replica: term.replica().clone(),
+            fence: term.fence(),
+            oldest: None,
+            committed: 0,
+            logged_stall: None,
+        };
+        // Opening the database may take for ever, which must show as a stall.
+        telemetry.record(Duration::ZERO, None);
+        telemetry
+    }
+
+    /// Returns whether that is a change.
+    pub(super) fn set_oldest(&mut self, oldest: Option<SystemTime>) -> bool {
+        std::mem::replace(&mut self.oldest, oldest) != oldest
+    }
+
+    pub(super) const fn on_committed(&mut self, records: usize) {
+        self.committed += records;
+        self.oldest = None;
+    }
+
+    pub(super) fn on_step(&mut self, machine: &Machine) {
+        self.log_stall(machine);
+        self.measure(machine);
+    }
+
+    pub(super) fn measure(&mut self, machine: &Machine) {
+        let cause = machine.stall().map(|stall| stall.cause.as_str());
+        self.record(machine.time_without_progress(Instant::now()), cause);
+    }
+
+    fn record(&mut self, since_progress: Duration, stall: Option<&'static str>) {
+        self.node.record(&Measurement::Feed {
+            lease: &self.mark.lease,
+            replica: &self.replica,
+            consumer: self.mark.resource.as_str(),
+            source: &self.source,
+            committed: std::mem::take(&mut self.committed),
+            since_progress,
+            stall,
+            oldest: self.oldest,
+        });
+    }
+
+    /// An outage hits all partitions at once, so it has only the warnings that the node merges.
+    fn log_stall(&mut self, machine: &Machine) {
+        let Some(stall) = machine.stall() else {
+            if self.logged_stall.take().is_some() {
+                telemetry::feed_resumed(&self.mark, &self.source);
+            }
+            return;
+        };
+        let is_logged = self.logged_stall.as_ref().is_some_and(|(logged, at)| {
+            logged.cause == stall.cause
+                && logged.skip_to == stall.skip_to
+                && at.elapsed() < STALL_LOG_INTERVAL
+        });
+        if !is_logged && !stall.cause.is_outage() {
+            telemetry::feed_stalled(&self.mark, &self.source, stall.cause.as_str(), &machine.report());
+            self.logged_stall = Some((stall.clone(), Instant::now()));
+        }
+    }
+
+    pub(super) fn log_moved(&self, from: &str, to: &str) {
+        telemetry::feed_moved(&self.mark, &self.source, from, to);
+    }
+
+    /// Logs a warning, unless another partition of this consumer has just logged the same.
+    pub(super) fn warn(&self, message: &'static str, error: &str) {
+        self.node.warn(&self.mark, message, error);
+    }
+
+    /// Opens the span of a batch that ends at the offset `last`, with links to the traces of its records.
+    pub(super) fn batch_span(
+        &self,
+        records: usize,
+        last: &str,
+        traces: &mut dyn Iterator<Item = &TraceContext>,
+    ) -> PendingSpan {
+        let span = self.node.traces.feed_batch(&self.mark, self.fence, &self.source, records, last);
+        for trace in traces.filter(|trace| !trace.is_none()).take(MAX_LINKS) {
+            self.node.traces.link(&span, trace);
+        }
+        span
+    }
+}
+
+impl Drop for Telemetry {
+    fn drop(&mut self) {
+        self.node.record(&Measurement::FeedEnded {
+            lease: &self.mark.lease,
+            replica: &self.replica,
+            consumer: self.mark.resource.as_str(),
+            source: &self.source,
+        });
+    }
+}
