@@ -8,6 +8,8 @@ use std::time::Duration;
 
 /// A worker that has run for this long has shown that its shard works on its member.
 pub(super) const PROBATION: Duration = Duration::from_secs(30);
+/// Allows for a slower start on the next member, and for the time that members take to see a change.
+const COMPARISON_MARGIN: Duration = Duration::from_secs(2);
 
 /// A change of a shard's lease.
 pub(super) struct Change {
@@ -33,6 +35,24 @@ pub(super) struct TermEnd {
     pub(super) has_failed_alone: bool,
     /// Whether the plan wanted the replica to keep the shard.
     pub(super) is_against_plan: bool,
+}
+
+impl TermEnd {
+    /// Returns how long the shard must run on another member to show that this failure was its holder's fault.
+    /// For example, after a failure at 3 s it must run for 8 s.
+    pub(super) fn comparison_time(&self) -> Duration {
+        self.lasted * 2 + COMPARISON_MARGIN
+    }
+
+    /// Returns how long the shard stays with its next holder after a failure. If it went back before the
+    /// comparison is complete, a member whose workers fail late would never go into quarantine.
+    pub(super) fn next_stay(&self) -> Duration {
+        if self.has_failed_early {
+            PROBATION.max(self.comparison_time() + COMPARISON_MARGIN)
+        } else {
+            PROBATION
+        }
+    }
 }
 
 /// How many of the other members are active, and how many are in quarantine.

@@ -124,8 +124,9 @@ pub(super) struct Shard {
     vacant_since: Option<Instant>,
     /// The replicas on which the shard has failed since it last worked; at most two.
     failed_on: Vec<ReplicaId>,
-    /// Whether the last worker has failed, and the current one has not yet run for [`PROBATION`].
+    /// Whether the last worker has failed, and the current one has not yet run for `probation`.
     is_on_probation: bool,
+    probation: Duration,
     target: Option<ReplicaId>,
     standby: Option<ReplicaId>,
     standby_losses: StandbyLosses,
@@ -176,6 +177,7 @@ impl Shard {
             vacant_since: Some(now),
             failed_on: Vec::new(),
             is_on_probation: false,
+            probation: PROBATION,
             target: None,
             standby: None,
             standby_losses: StandbyLosses::default(),
@@ -235,7 +237,7 @@ impl Shard {
         self.is_substitute = false;
     }
 
-    /// Updates `failed_on` for a term that has ended, and returns the evidence about its holder.
+    /// Updates `failed_on` and `probation` for a term that has ended, and returns the evidence about its holder.
     fn record_end(&mut self, ended: &Ended, has_failed: bool, now: Instant) -> TermEnd {
         let lasted =
             if self.holder() == Some(&ended.replica) { now - self.changed_at } else { Duration::ZERO };
@@ -249,13 +251,15 @@ impl Shard {
         {
             self.failed_on.push(ended.replica.clone());
         }
-        TermEnd {
+        let end = TermEnd {
             replica: ended.replica.clone(),
             lasted,
             has_failed_early,
             has_failed_alone: self.failed_on.len() == 1,
             is_against_plan: self.target.as_ref() == Some(&ended.replica),
-        }
+        };
+        self.probation = end.next_stay();
+        end
     }
 
     /// Returns whether the shard has just failed on several replicas. Such a shard passes from member to
@@ -462,7 +466,7 @@ impl View {
             shard.was_led |= is_led;
             let was_on_probation = shard.is_on_probation;
             shard.is_on_probation =
-                shard.stickiness == Stickiness::Failed && now < shard.changed_at + PROBATION;
+                shard.stickiness == Stickiness::Failed && now < shard.changed_at + shard.probation;
             if self.is_by_load && shard.is_on_probation != was_on_probation {
                 self.are_targets_current = false;
             }

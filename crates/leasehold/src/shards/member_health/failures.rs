@@ -10,10 +10,6 @@ use std::{
 };
 use tokio::time::Instant;
 
-/// A shard that failed on this replica counts as working on another member once it has run there twice as
-/// long as it ran here, plus this margin. For example, after a failure at 3 s it must run for 8 s.
-const COMPARISON_MARGIN: Duration = Duration::from_secs(2);
-
 /// The recent failures of workers in the group.
 #[derive(Default)]
 pub(super) struct Failures {
@@ -43,7 +39,7 @@ impl Failures {
                 self.last_failure_at.insert(end.replica.clone(), now);
                 if end.has_failed_early && end.replica == *me && change.is_current {
                     let comparison = Comparison {
-                        required_run_time: end.lasted * 2 + COMPARISON_MARGIN,
+                        required_run_time: end.comparison_time(),
                         holder: None,
                         held_since: now,
                     };
