@@ -16,6 +16,7 @@ mod crashes;
 mod databases;
 mod deploys;
 mod elections;
+mod feeds;
 mod findings;
 mod forgetting;
 mod former_lease;

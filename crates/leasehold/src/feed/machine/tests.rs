@@ -1,1 +1,151 @@
+use super::*;
 
+/// A machine of the replica `a` that has resumed at the position 5.
+fn running() -> (Machine, Instant) {
+    let now = Instant::now();
+    let mut machine = Machine::new("a".into(), &Settings::default(), now);
+    assert_eq!(machine.next_step(now), Step::Load);
+    assert_eq!(machine.on_loaded(Row::at("5"), now), Loaded::AsExpected);
+    assert_eq!(machine.next_step(now), Step::Resume);
+    machine.on_resumed();
+    assert_eq!(machine.next_step(now), Step::Consume { limit: 100 });
+    (machine, now)
+}
+
+fn bad_record(offset: &str) -> Failure {
+    Failure::new(Cause::Record, "no template").with_skip_to(Some(offset))
+}
+
+/// Lets record 6 fail until the partition stalls while the stored row is `row`, and returns the report.
+fn stall_beside(machine: &mut Machine, row: &Row, now: Instant) -> Row {
+    for _ in 0..STALL_AFTER {
+        assert!(machine.stall().is_none());
+        machine.on_failure(bad_record("6"));
+        assert_eq!(machine.next_step(now), Step::Load);
+        machine.on_loaded(row.clone(), now);
+    }
+    let Step::Report(report) = machine.next_step(now) else { panic!("no report") };
+    report
+}
+
+#[test]
+fn a_commit_in_doubt_counts_only_if_the_row_shows_it() {
+    let skipped = Row { error: Some("stalled".into()), ..Row::at("6") };
+    let moved = || Loaded::Moved { from: "5".into() };
+    for (row, expected, step) in [
+        (Row::at("6"), Loaded::Committed, Step::Consume { limit: 2 }),
+        (Row::at("5"), Loaded::AsExpected, Step::Consume { limit: 1 }),
+        (Row::at("2"), moved(), Step::Resume),
+        (skipped, moved(), Step::Report(Row::at("6"))),
+    ] {
+        let (mut machine, now) = running();
+        machine.on_doubt("6".into());
+        machine.on_failure(bad_record("6"));
+        assert_eq!(machine.next_step(now), Step::Load);
+        assert_eq!(machine.on_loaded(row, now), expected);
+        assert!(!machine.has_doubt());
+        assert_eq!(machine.next_step(now), step);
+    }
+}
+
+#[test]
+fn the_handler_resumes_after_a_conflict_even_if_the_position_is_back() {
+    let (mut machine, now) = running();
+    machine.on_conflict();
+    machine.on_failure(Failure::new(Cause::Database, "conflict"));
+    assert_eq!(machine.next_step(now), Step::Load);
+    machine.on_loaded(Row::at("5"), now);
+    assert_eq!(machine.next_step(now), Step::Resume);
+}
+
+#[test]
+fn a_deleted_row_needs_a_new_start() {
+    let (mut machine, now) = running();
+    machine.on_loaded(Row::at(UNDECIDED), now);
+    assert_eq!(machine.next_step(now), Step::Start);
+    machine.on_written(Row::at(OLDEST));
+    assert_eq!((machine.next_step(now), machine.offset()), (Step::Resume, None));
+}
+
+#[test]
+fn a_quiet_feed_slows_down_and_loads_its_row_again() {
+    let (mut machine, now) = running();
+    let pauses = [(); 6].map(|()| {
+        machine.on_quiet(now);
+        machine.take_pause().as_millis()
+    });
+    assert_eq!(pauses, [20, 40, 80, 160, 250, 250]);
+    assert_eq!(machine.next_step(now + RELOAD_INTERVAL / 2), Step::Consume { limit: 100 });
+    assert_eq!(machine.next_step(now + RELOAD_INTERVAL), Step::Load);
+}
+
+#[test]
+fn a_report_that_fails_does_not_hold_up_the_records() {
+    let (mut machine, now) = running();
+    stall_beside(&mut machine, &Row::at("5"), now);
+    machine.on_failure(Failure::new(Cause::Database, "invalid byte sequence"));
+    machine.on_loaded(Row::at("5"), now);
+    assert_eq!(machine.next_step(now), Step::Consume { limit: 1 });
+}
+
+#[test]
+fn a_report_names_another_replica_only_if_that_has_met_the_same_record() {
+    let stalled = |skip_to: &str, failed_on: &str, also: Option<&str>| Row {
+        skip_to: Some(skip_to.into()),
+        error: Some("earlier".into()),
+        failed_on: Some(failed_on.into()),
+        also_failed_on: also.map(Into::into),
+        ..Row::at("5")
+    };
+    for (row, expected) in [
+        (Row::at("5"), None),
+        (stalled("6", "a", None), None),
+        (stalled("6", "b", None), Some("b")),
+        (stalled("6", "a", Some("c")), Some("c")),
+        (stalled("5", "b", Some("c")), None),
+    ] {
+        let (mut machine, now) = running();
+        let report = stall_beside(&mut machine, &row, now);
+        assert_eq!(report.position, "5", "I36");
+        assert_eq!((report.failed_on.as_deref(), report.also_failed_on.as_deref()), (Some("a"), expected));
+    }
+}
+
+#[test]
+fn pauses_are_bounded_and_an_outage_of_the_source_spares_the_database() {
+    let (mut machine, now) = running();
+    for _ in 0..100 {
+        machine.on_failure(Failure::new(Cause::Source, "refused"));
+        assert!((MIN_BACKOFF..=MAX_BACKOFF).contains(&machine.take_pause()));
+        match machine.next_step(now) {
+            Step::Report(row) => {
+                assert!(machine.row().error.is_none(), "the same error is written once");
+                machine.on_written(row);
+            }
+            step => assert_eq!(step, Step::Consume { limit: 1 }),
+        }
+    }
+}
+
+#[test]
+fn all_records_before_a_bad_one_are_committed_in_few_batches() {
+    for max in [1, 2, 100, 10_000] {
+        for bad in [0, 1, max / 2, max - 1, 3 * max] {
+            let mut size = BatchSize::new(max);
+            let mut done = 0;
+            let mut batches = 0;
+            while done < bad || size.get() > 1 {
+                assert!((1..=max).contains(&size.get()));
+                if done + size.get() > bad {
+                    size.on_failure(size.get());
+                } else {
+                    done += size.get();
+                    size.on_commit();
+                }
+                batches += 1;
+            }
+            assert_eq!(done, bad);
+            assert!(batches <= 100, "{batches} batches for record {bad} with {max}");
+        }
+    }
+}

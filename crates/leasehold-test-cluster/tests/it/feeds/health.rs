@@ -1,0 +1,198 @@
+//! Work leaves a replica on which a consumer cannot work, and a fault that is not the replica's moves little.
+
+use super::ledger::{Ledger, NAME};
+use crate::{SECOND, seeds};
+use leasehold::BoxError;
+use leasehold_test_cluster::{Cluster, run};
+use std::time::Duration;
+use tokio::time::{Instant, sleep};
+
+const MINUTE: Duration = Duration::from_mins(1);
+const ALL: [&str; 3] = ["r1", "r2", "r3"];
+
+/// Three replicas with six shards, or with an election. The long ttl and poll save simulated requests.
+async fn start(cluster: &Cluster, is_election: bool) -> Ledger {
+    let ledger = Ledger::new(cluster);
+    let shared = ledger.clone();
+    let main = async move |replica: leasehold_test_cluster::Replica| {
+        let ledger = shared.clone();
+        let work = move |shard, term| ledger.consumer(shard, term).poll(2 * SECOND).run();
+        if is_election {
+            replica.keep(replica.node.election("feed").lead(move |term| work(0, term)).await?);
+        } else {
+            replica.keep(replica.node.shards("feed", 6).lead(work).await?);
+        }
+        Ok(())
+    };
+    cluster.start(3, main).await;
+    sleep(MINUTE).await;
+    ledger.until_started().await;
+    ledger
+}
+
+/// Adds a record to each partition every 5 s.
+async fn produce_for(ledger: &Ledger, length: Duration) {
+    let began_at = Instant::now();
+    while began_at.elapsed() < length {
+        ledger.produce(1);
+        sleep(5 * SECOND).await;
+    }
+}
+
+fn term_count(ledger: &Ledger) -> usize {
+    ledger.state().terms.len()
+}
+
+async fn assert_work_leaves(ledger: &Ledger, broken: &[&str], stays_away: Duration) -> Result<(), BoxError> {
+    ledger.produce(3);
+    ledger.until_complete(30 * SECOND).await?;
+    produce_for(ledger, MINUTE).await;
+    let holders = ledger.holders();
+    assert!(holders.values().all(|holder| !broken.contains(&holder.as_str())), "{holders:?}");
+
+    let terms = term_count(ledger);
+    produce_for(ledger, stays_away).await;
+    let later = ledger.state().terms[terms..].to_vec();
+    assert!(later.iter().all(|(_, holder)| !broken.contains(&holder.as_str())), "{later:?}");
+    ledger.until_complete(10 * SECOND).await?;
+    ledger.check()
+}
+
+#[test]
+#[ignore = "takes long"]
+fn shards_leave_replicas_whose_handlers_always_fail_and_stay_away() {
+    run(seeds(2), async |cluster| {
+        let broken = &ALL[..1 + cluster.seed() as usize % 2];
+        let ledger = start(cluster, false).await;
+        ledger.break_handlers(broken);
+        assert_work_leaves(&ledger, broken, 15 * MINUTE).await
+    });
+}
+
+#[test]
+#[ignore = "takes long"]
+fn work_leaves_a_leader_whose_handler_or_source_fails() {
+    run(seeds(4), async |cluster| {
+        let ledger = start(cluster, cluster.seed() % 4 < 2).await;
+        ledger.produce(1);
+        ledger.until_complete(10 * SECOND).await?;
+        let leader = ledger.holders()[&0].clone();
+        if cluster.seed().is_multiple_of(2) {
+            ledger.break_handlers(&[&leader]);
+        } else {
+            ledger.state().cut_off_from_source.insert(leader.clone());
+        }
+        assert_work_leaves(&ledger, &[&leader], MINUTE).await
+    });
+}
+
+#[test]
+#[ignore = "takes long"]
+fn a_replica_whose_handler_has_worked_before_gets_shards_again() {
+    run(seeds(1), async |cluster| {
+        let ledger = start(cluster, false).await;
+        produce_for(&ledger, 10 * SECOND).await;
+        ledger.break_handlers(&["r1"]);
+        assert_work_leaves(&ledger, &["r1"], Duration::ZERO).await?;
+        ledger.break_handlers(&[]);
+        sleep(11 * MINUTE).await;
+        assert_eq!(ledger.holders().values().filter(|holder| *holder == "r1").count(), 2);
+        Ok(())
+    });
+}
+
+#[test]
+#[ignore = "takes long"]
+fn a_fault_of_all_handlers_or_of_the_source_moves_nothing() {
+    run(seeds(4), async |cluster| {
+        let ledger = start(cluster, false).await;
+        let terms = term_count(&ledger);
+        if cluster.seed().is_multiple_of(2) {
+            ledger.break_handlers(&ALL);
+        } else {
+            ledger.state().cut_off_from_source = ALL.map(str::to_owned).into();
+        }
+        produce_for(&ledger, rand::random_range(10..90) * SECOND).await;
+        let stall = ledger.database.stall(NAME, "5").unwrap();
+        assert!(stall.contains("a secret is missing") || stall.contains("connection refused"), "{stall}");
+
+        ledger.break_handlers(&[]);
+        ledger.state().cut_off_from_source.clear();
+        ledger.until_complete(20 * SECOND).await?;
+        produce_for(&ledger, MINUTE).await;
+        assert_eq!(term_count(&ledger), terms);
+        ledger.check()
+    });
+}
+
+#[test]
+#[ignore = "takes long"]
+fn slow_handlers_move_nothing_and_repeat_little() {
+    run(seeds(1), async |cluster| {
+        let ledger = start(cluster, false).await;
+        let terms = term_count(&ledger);
+        ledger.state().delay = SECOND;
+        ledger.produce(400);
+        ledger.until_complete(10 * MINUTE).await?;
+        assert_eq!(term_count(&ledger), terms);
+        let prepared = ledger.state().prepared;
+        assert!(prepared < 6 * 400 * 5 / 4, "{prepared}");
+        ledger.check()
+    });
+}
+
+#[test]
+#[ignore = "takes long"]
+fn a_bad_record_moves_nothing_on_a_busy_replica_and_little_on_a_quiet_one() {
+    run(seeds(2), async |cluster| {
+        let is_busy = cluster.seed().is_multiple_of(2);
+        let ledger = start(cluster, false).await;
+        let terms = term_count(&ledger);
+        ledger.state().bad = Some(2);
+        ledger.produce(3);
+        let wait =
+            async |length| if is_busy { produce_for(&ledger, length).await } else { sleep(length).await };
+        wait(2 * MINUTE).await;
+        let moves = term_count(&ledger) - terms;
+        assert!(moves <= if is_busy { 0 } else { 4 }, "{:?}", ledger.state().terms);
+
+        wait(3 * MINUTE).await;
+        assert_eq!(term_count(&ledger), terms + moves);
+        assert_eq!(ledger.behind(), [0]);
+        for replica in ALL {
+            assert_eq!(ledger.holders().values().filter(|holder| *holder == replica).count(), 2, "{replica}");
+        }
+        Ok(())
+    });
+}
+
+/// The next holder must keep the shard until the comparison with it is complete.
+#[test]
+#[ignore = "takes long"]
+fn a_replica_whose_plain_workers_fail_late_is_put_in_quarantine() {
+    run(seeds(2), async |cluster| {
+        let fails_after = if cluster.seed().is_multiple_of(2) { 20 * SECOND } else { 28 * SECOND };
+        let ledger = Ledger::new(cluster);
+        let shared = ledger.clone();
+        let main = async move |replica: leasehold_test_cluster::Replica| {
+            let ledger = shared.clone();
+            let work = move |shard, term: leasehold::Term| {
+                ledger.state().terms.push((shard, term.replica().to_string()));
+                async move {
+                    tokio::select! {
+                        _ = term.quiescing() => Ok(()),
+                        () = sleep(fails_after), if term.replica().as_str() == "r1" => Err(BoxError::from("broken")),
+                    }
+                }
+            };
+            Ok(replica.node.shards("plain", 6).lead(work).await?)
+        };
+        cluster.start(3, main).await;
+        sleep(10 * MINUTE).await;
+        let before = term_count(&ledger);
+        sleep(10 * MINUTE).await;
+        let returns = ledger.state().terms[before..].iter().filter(|(_, holder)| holder == "r1").count();
+        assert!(returns <= 6, "r1 has got {returns} shards in ten minutes");
+        Ok(())
+    });
+}
