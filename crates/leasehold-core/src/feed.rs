@@ -3,6 +3,9 @@
 #[doc(hidden)]
 pub mod destination;
 
+#[doc(inline)]
+pub use destination::Destination;
+
 use crate::TraceContext;
 use std::{error::Error, fmt, time::SystemTime};
 

@@ -31,4 +31,4 @@ mod telemetry;
 
 pub use consumer::Consumer;
 pub use handler::Handler;
-pub use leasehold_core::feed::{Gap, Record, Source};
+pub use leasehold_core::feed::{Destination, Gap, Record, Source};

@@ -39,10 +39,11 @@ impl Row {
     }
 }
 
-/// A database with transactions that keeps offsets.
+/// A database in which a consumer keeps its offsets: a `Database` of `leasehold-fence` for PostgreSQL or SQLite,
+/// or a `TestResource` of `leasehold-test-cluster`.
 ///
-/// From [`load`](Self::load) and [`swap`](Self::swap), [`FencedError::Unknown`] means that another attempt may
-/// succeed. Any other error is a mistake in the set-up, names its remedy, and ends the consumer.
+/// Use it as a bound, to run the same code on several of them. Do not implement it, because its hidden methods
+/// may change in any release.
 #[diagnostic::on_unimplemented(
     message = "a consumer cannot keep its offsets in `{Self}`",
     note = "pass a `Database` of leasehold-fence for PostgreSQL or SQLite, and do not open it first"
@@ -52,9 +53,14 @@ pub trait Destination: Resource<Handle: Sync> + Clone {
     type Transaction: Send + 'static;
 
     /// Begins a fenced transaction, in which each earlier commit has taken effect or never will.
+    #[doc(hidden)]
     fn begin(opened: &Self::Handle) -> impl Future<Output = Result<Self::Transaction, FencedError>> + Send;
 
     /// Returns the row, and creates it as [`UNDECIDED`] if there is none.
+    ///
+    /// From this and from `swap`, [`FencedError::Unknown`] means that another attempt may succeed. Any other
+    /// error is a mistake in the set-up, names its remedy, and ends the consumer.
+    #[doc(hidden)]
     fn load(
         &self,
         tx: &mut Self::Transaction,
@@ -63,6 +69,7 @@ pub trait Destination: Resource<Handle: Sync> + Clone {
 
     /// Replaces the row if its position is `from`, and returns whether it was. Nobody else can then change it
     /// before the commit.
+    #[doc(hidden)]
     fn swap(
         &self,
         tx: &mut Self::Transaction,
@@ -72,8 +79,10 @@ pub trait Destination: Resource<Handle: Sync> + Clone {
     ) -> impl Future<Output = Result<bool, FencedError>> + Send;
 
     /// Commits. After any error but [`FencedError::Unknown`], the transaction is rolled back.
+    #[doc(hidden)]
     fn commit(tx: Self::Transaction) -> impl Future<Output = Result<(), FencedError>> + Send;
 
     /// Reads the row without a term. The result may be out of date.
+    #[doc(hidden)]
     fn peek(&self, key: &Key) -> impl Future<Output = Result<Option<Row>, FencedError>> + Send;
 }

@@ -6,13 +6,13 @@ use super::{
     settings::Settings,
 };
 use crate::{BoxError, Term};
-use leasehold_core::feed::{Source, destination::Destination};
+use leasehold_core::feed::{Destination, Source};
 use ractor::{ActorCell, SpawnErr};
 use std::{fmt, marker::PhantomData, time::Duration};
 
 /// Reads one partition of a feed, and commits each batch together with its offset.
 ///
-/// `D` is the database, `S` the [`Source`], `H` the [`Handler`], and `Work` that of the handler.
+/// `D` is the [`Destination`], `S` the [`Source`], `H` the [`Handler`], and `Work` that of the handler.
 ///
 /// # Examples
 /// ```ignore
@@ -66,8 +66,7 @@ where
     /// anew. `name` has 1 to 190 bytes, and no control characters. The database is [opened](Term::open) under
     /// it too.
     ///
-    /// `database` is a `Database` of `leasehold-fence` for PostgreSQL or SQLite, or a `TestResource` of
-    /// `leasehold-test-cluster`. Its transactions have the session's default isolation level.
+    /// Transactions have the session's default isolation level.
     pub fn new(term: Term, name: impl Into<String>, source: S, database: D, handler: H) -> Self {
         let settings = Settings::default();
         Self { term, name: name.into(), source, database, handler, settings, work: PhantomData }
