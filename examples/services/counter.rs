@@ -3,7 +3,8 @@
 //!
 //! `cargo run -p services --bin counter [STORE]`
 //!
-//! Without the argument, it starts from the variables in `docs/guide/running.md`.
+//! Without the argument, it starts from the variables in `docs/guide/running.md`. With it, the replicas call each other on
+//! loopback, and only `LEASEHOLD_LISTEN` applies. That is the address for other replicas, not that of the HTTP server.
 //!
 //! Needs `leasehold-service` with its feature `sqlite`, `axum` and `serde`.
 
@@ -16,8 +17,8 @@ async fn main() -> Result<(), BoxError> {
     let replica = match std::env::args().nth(1) {
         Some(store) => {
             let node = Node::connect(&store).await?;
-            let network =
-                Network::builder(&node, Transport::loopback()).listen("127.0.0.1:0").start().await?;
+            let listen = std::env::var("LEASEHOLD_LISTEN").unwrap_or_else(|_| "127.0.0.1:0".to_owned());
+            let network = Network::builder(&node, Transport::loopback()).listen(listen).start().await?;
             Replica::new(node, network)
         }
         None => Replica::from_env("counter").await?,
