@@ -27,6 +27,7 @@ macro_rules! recipe_text {
 mod batcher_outage;
 mod claims;
 mod device;
+mod http_service;
 mod interrupted;
 mod jobs;
 mod local_data;

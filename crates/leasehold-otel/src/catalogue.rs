@@ -501,7 +501,7 @@ fn register_fault_gauges(meter: &Meter, positions: &Arc<Positions>, groups: &Gro
         .u64_observable_gauge("leasehold.obstructed")
         .with_description("1 while the store keeps this replica from campaigning, for this cause.")
         .with_callback(move |gauge| {
-            for (replica, cause) in observed.obstructed() {
+            for (replica, cause) in observed.vitals.obstructed() {
                 gauge.observe(
                     1,
                     &[KeyValue::new("replica", replica.to_string()), KeyValue::new("cause", cause)],

@@ -38,9 +38,10 @@
 //! * [`Telemetry`] is the guard that keeps the exporters running, and flushes them.
 //! * [`Telemetry::observe`] connects a node to the exporters.
 //! * [`Telemetry::layer`] returns a layer for your own `tracing` subscriber.
+//! * [`continue_trace`] makes the span of an HTTP request a part of its client's trace.
 //! * [`context_of`] and [`trace_of`] convert between the trace contexts of leasehold and OpenTelemetry.
 //! * [`opentelemetry`] and [`opentelemetry_sdk`] are re-exported, so that your own spans and metrics can use
-//!   the same versions.
+//!   the same versions. [`Setup::start`] sets their global providers, unless you have.
 //!
 //! # Features
 //! `install` (on by default) adds `Telemetry::install`, which sets a global subscriber that exports spans and
@@ -56,6 +57,7 @@ mod environment;
 mod error;
 mod exporters;
 mod flush;
+mod globals;
 mod groups;
 #[cfg(feature = "install")]
 mod install;
@@ -78,7 +80,7 @@ pub use error::{InstallError, SetupError, Undelivered};
 pub use opentelemetry;
 pub use opentelemetry_sdk;
 pub use processor::Processor;
-pub use propagator::{context_of, trace_of};
+pub use propagator::{context_of, continue_trace, trace_of};
 pub use sampler::KeepLeaderChanges;
 #[doc(hidden)]
 pub use sampler::LEADER_CHANGE;

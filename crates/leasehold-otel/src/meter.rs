@@ -22,13 +22,7 @@ use leasehold::{
     store::Clock,
 };
 use opentelemetry::{KeyValue, metrics};
-use std::{
-    sync::{
-        Arc,
-        atomic::{AtomicI64, Ordering},
-    },
-    time::Duration,
-};
+use std::{sync::Arc, time::Duration};
 
 /// The number of resources with their own label.
 const MAX_RESOURCE_LABELS: usize = 100;
@@ -44,8 +38,6 @@ pub(crate) struct Meter {
     positions: Arc<Positions>,
     lease_labels: Labels,
     resource_labels: Labels,
-    /// The number of elections and groups that have not warmed up since their start.
-    first_warm_ups: AtomicI64,
 }
 
 impl Meter {
@@ -57,17 +49,11 @@ impl Meter {
             positions,
             lease_labels: Labels::new("lease", max_lease_labels),
             resource_labels: Labels::new("resource", MAX_RESOURCE_LABELS),
-            first_warm_ups: AtomicI64::new(0),
         }
     }
 
     pub(crate) fn positions(&self) -> &Arc<Positions> {
         &self.positions
-    }
-
-    /// Returns whether each election and group that keeps warm has warmed up since its start.
-    pub(crate) fn has_warmed_up(&self) -> bool {
-        self.first_warm_ups.load(Ordering::Relaxed) == 0
     }
 
     pub(crate) fn reload_failed(&self) -> &ReloadFailed {
@@ -120,6 +106,7 @@ impl Meter {
 
     /// Records a measurement. Each helper handles the variants of one area, and ignores the rest.
     pub(crate) fn record_measurement(&self, measurement: &Measurement<'_>) {
+        self.positions.vitals.record(measurement);
         self.update_lease_metrics(measurement);
         self.update_schedule_metrics(measurement);
         self.update_service_metrics(measurement);
@@ -149,12 +136,6 @@ impl Meter {
             Measurement::WorkerFailure { lease, .. } => {
                 catalogue.worker_failures.add(1, &[self.label(lease)]);
             }
-            Measurement::Obstructed { lease, replica, by, .. } => {
-                self.positions.set_obstacle((lease, replica), *by);
-            }
-            &Measurement::ResourceHealth { lease, replica, resource, is_usable, .. } => {
-                self.positions.set_resource_health((lease, replica), resource, is_usable);
-            }
             Measurement::Left { lease, replica } => self.positions.leave((lease, replica)),
             &Measurement::SharedHolds { lease, change, .. } => {
                 catalogue.shared_holds.add(lease, self.lease_labels.dedicated(lease.as_str()), change);
@@ -169,9 +150,6 @@ impl Meter {
             }
             Measurement::WaitingWorkers { lease, change, .. } => {
                 catalogue.waiting_workers.add(*change, &[self.label(lease)]);
-            }
-            Measurement::FirstWarmUps { change, .. } => {
-                self.first_warm_ups.fetch_add(*change, Ordering::Relaxed);
             }
             Measurement::RuntimeLag { runtime, late } => {
                 catalogue.runtime_lag.record(late.as_secs_f64(), &[KeyValue::new("runtime", *runtime)]);

@@ -1,12 +1,7 @@
 //! The HTTP endpoint for Prometheus and for health probes. It runs on this crate's runtime, so that it
 //! answers even if the application's is busy.
 
-use crate::{
-    catalogue::ReloadFailed,
-    error::SetupError,
-    meter::Meter,
-    positions::{Positions, obstacle_kind},
-};
+use crate::{catalogue::ReloadFailed, error::SetupError, positions::Positions};
 use axum::{
     Router,
     extract::Path,
@@ -14,12 +9,12 @@ use axum::{
     response::IntoResponse,
     routing::get,
 };
-use leasehold::store::{Retry, StoreErrorKind, campaign::Obstacle, sync::lock};
+use leasehold::extension::ProbeResult;
 use prometheus::{Encoder, Registry, TEXT_FORMAT, TextEncoder};
 use std::{
     fmt::Write,
     net::{SocketAddr, TcpListener},
-    sync::{Arc, Mutex, atomic::Ordering},
+    sync::{Arc, atomic::Ordering},
 };
 use tokio::runtime::Handle;
 
@@ -32,10 +27,6 @@ pub(crate) struct Page {
     pub(crate) reload_failed: ReloadFailed,
     /// The application's readiness check, which `/readyz` calls.
     pub(crate) ready: Box<dyn Fn() -> bool + Send + Sync>,
-    /// Knows whether the first warm-ups have ended.
-    pub(crate) meter: Arc<Meter>,
-    /// Whether `/readyz` has answered 200 since `ready` got its last condition.
-    pub(crate) was_ready: Arc<Mutex<bool>>,
 }
 
 /// Serves the endpoint at `address` until the runtime ends. Returns the actual address.
@@ -68,12 +59,8 @@ fn router(page: Arc<Page>) -> Router {
         )
 }
 
-/// Whether a restart may remove what keeps this process from campaigning. It may for a permanent error, or
-/// one of credentials or certificates, but not for an outage of the store.
-fn may_clear_on_restart(obstacle: &Obstacle) -> bool {
-    let Obstacle::Store(error) = obstacle else { return false };
-    error.retry() == Retry::Never
-        || matches!(error.kind(), StoreErrorKind::Denied | StoreErrorKind::Untrusted(_))
+fn response(result: ProbeResult) -> (StatusCode, String) {
+    (if result.is_ok { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE }, result.text)
 }
 
 impl Page {
@@ -89,33 +76,15 @@ impl Page {
         }
     }
 
-    /// Answers `/healthz` with the leases for which this process cannot campaign. The probe fails only if a
-    /// restart may help and this process leads no lease, so that an outage of the store does not restart
-    /// every replica.
+    /// Answers `/healthz` with the problems of this process.
     fn health(&self) -> (StatusCode, String) {
-        let mut text = String::new();
-        let mut restart_may_help = false;
-        for (lease, obstacle) in self.positions.obstacles() {
-            // Only the kind of the error is shown, because anyone may read this page.
-            let cause = obstacle_kind(&obstacle);
-            restart_may_help |= may_clear_on_restart(&obstacle);
-            let _ = writeln!(text, "cannot campaign for {lease}: {cause}");
-        }
-        // All replicas may share this fault, so it does not fail the probe.
-        for resource in self.positions.unusable_resources() {
-            let _ = writeln!(text, "cannot use the resource {resource}; the log has the cause");
-        }
-
         // A failed reload of the crontab is reported, but does not fail the probe: a restart would fail on
         // the same file, and end the jobs that still run.
-        if self.reload_failed.get().is_some_and(|has_failed| has_failed.load(Ordering::Relaxed)) {
-            text.push_str("the crontab was not reloaded; the earlier jobs go on\n");
-        }
-
-        if restart_may_help && self.positions.held_leases(None).is_empty() {
-            return (StatusCode::SERVICE_UNAVAILABLE, text);
-        }
-        (StatusCode::OK, if text.is_empty() { "ok\n".to_owned() } else { text })
+        let has_failed =
+            self.reload_failed.get().is_some_and(|has_failed| has_failed.load(Ordering::Relaxed));
+        let reload = if has_failed { "the crontab was not reloaded; the earlier jobs go on\n" } else { "" };
+        let is_leading = !self.positions.held_leases(None).is_empty();
+        response(self.positions.vitals.health(is_leading, reload))
     }
 
     /// Answers `/leader` with whether this process leads the lease `name`, or any lease if `name` is `None`.
@@ -135,25 +104,14 @@ impl Page {
     /// Answers `/readyz` with whether this process accepts requests. A replica that waits for its lease is
     /// ready too; its role is shown only for information.
     fn readiness(&self) -> (StatusCode, String) {
-        // The lock keeps an answer that has missed a new condition from being remembered.
-        let mut was_ready = lock(&self.was_ready);
-        if !(self.ready)() {
-            return (StatusCode::SERVICE_UNAVAILABLE, "not ready\n".to_owned());
+        let mut result = self.positions.vitals.readiness(&self.ready);
+        if result.is_ok {
+            for position in self.positions.snapshot() {
+                let [lease, _] = &position.labels;
+                let role = if position.is_leader() { "leads" } else { "waits for" };
+                let _ = writeln!(result.text, "{role} {}", lease.value);
+            }
         }
-        // Only a new process waits for its warm-ups. An election that all replicas start later would otherwise
-        // take them out of service together.
-        if !*was_ready && !self.meter.has_warmed_up() {
-            return (StatusCode::SERVICE_UNAVAILABLE, "warming up\n".to_owned());
-        }
-        *was_ready = true;
-        drop(was_ready);
-
-        let mut text = "ready\n".to_owned();
-        for position in self.positions.snapshot() {
-            let [lease, _] = &position.labels;
-            let role = if position.is_leader() { "leads" } else { "waits for" };
-            let _ = writeln!(text, "{role} {}", lease.value);
-        }
-        (StatusCode::OK, text)
+        response(result)
     }
 }

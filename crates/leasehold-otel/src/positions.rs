@@ -5,12 +5,13 @@
 //! replica leads one lease.
 
 use leasehold::{
-    LeaseName, ReplicaId, ResourceName,
-    store::{Clock, Moment, campaign::Obstacle, sync::lock},
+    LeaseName, ReplicaId,
+    extension::Vitals,
+    store::{Clock, Moment, sync::lock},
 };
 use opentelemetry::KeyValue;
 use std::{
-    collections::{BTreeSet, HashMap, HashSet},
+    collections::HashMap,
     sync::{Arc, Mutex},
     time::Duration,
 };
@@ -24,6 +25,8 @@ type Key = (LeaseName, ReplicaId);
 pub(crate) struct Positions {
     clock: Arc<dyn Clock>,
     state: Mutex<State>,
+    /// What keeps the replicas from leading, and from being ready.
+    pub(crate) vitals: Vitals,
 }
 
 #[derive(Debug, Default)]
@@ -33,10 +36,6 @@ struct State {
     /// The fencing tokens and deadlines of held leases that have no metric label of their own: shards, and
     /// leases beyond the label limit.
     unlabelled: HashMap<Key, Term>,
-    /// What keeps each replica from campaigning for a lease.
-    obstacles: HashMap<Key, Obstacle>,
-    /// The opened resources that make a replica unfit.
-    unusable: HashSet<(Key, ResourceName)>,
     /// The metric label and the last reported ttl of each lease.
     ttls: HashMap<LeaseName, (KeyValue, Duration)>,
 }
@@ -78,14 +77,14 @@ impl Position {
 
 impl Positions {
     pub(crate) fn new(clock: Arc<dyn Clock>) -> Self {
-        Self { clock, state: Mutex::default() }
+        Self { clock, state: Mutex::default(), vitals: Vitals::default() }
     }
 
     /// Records a candidate, and clears its obstacle. A replica that already leads, and campaigns for the same
     /// lease again, still leads.
     pub(crate) fn join(&self, (lease, replica): (&LeaseName, &ReplicaId), label: KeyValue) {
+        self.vitals.clear_obstacle(lease, replica);
         let mut state = lock(&self.state);
-        state.obstacles.remove(&(lease.clone(), replica.clone()));
         state.candidates.entry((lease.clone(), replica.clone())).or_insert_with(|| Candidate {
             labels: [label, KeyValue::new("replica", replica.as_str().to_owned())],
             fence: None,
@@ -174,62 +173,11 @@ impl Positions {
         }
     }
 
-    /// Records what keeps a replica from campaigning, or with `None` that nothing does.
-    pub(crate) fn set_obstacle(
-        &self,
-        (lease, replica): (&LeaseName, &ReplicaId),
-        obstacle: Option<&Obstacle>,
-    ) {
-        let obstacles = &mut lock(&self.state).obstacles;
-        let key = (lease.clone(), replica.clone());
-        match obstacle {
-            Some(obstacle) => obstacles.insert(key, obstacle.clone()),
-            None => obstacles.remove(&key),
-        };
-    }
-
-    /// Returns the leases for which this process cannot campaign, and why.
-    pub(crate) fn obstacles(&self) -> Vec<(LeaseName, Obstacle)> {
-        lock(&self.state)
-            .obstacles
-            .iter()
-            .map(|((lease, _), obstacle)| (lease.clone(), obstacle.clone()))
-            .collect()
-    }
-
-    pub(crate) fn set_resource_health(
-        &self,
-        (lease, replica): (&LeaseName, &ReplicaId),
-        resource: &ResourceName,
-        is_usable: bool,
-    ) {
-        let unusable = &mut lock(&self.state).unusable;
-        let entry = ((lease.clone(), replica.clone()), resource.clone());
-        if is_usable {
-            unusable.remove(&entry)
-        } else {
-            unusable.insert(entry)
-        };
-    }
-
-    pub(crate) fn unusable_resources(&self) -> BTreeSet<String> {
-        lock(&self.state).unusable.iter().map(|(_, resource)| resource.as_str().to_owned()).collect()
-    }
-
     /// Returns the labels of the candidates that cannot use a resource. Shards have none.
     pub(crate) fn candidates_without_resource(&self) -> Vec<[KeyValue; 2]> {
+        let keys = self.vitals.without_resource();
         let state = lock(&self.state);
-        let keys: HashSet<_> = state.unusable.iter().map(|(key, _)| key).collect();
-        keys.into_iter().filter_map(|key| Some(state.candidates.get(key)?.labels.clone())).collect()
-    }
-
-    /// Returns the replicas that cannot campaign for some lease, with each kind of obstacle.
-    pub(crate) fn obstructed(&self) -> HashSet<(ReplicaId, &'static str)> {
-        lock(&self.state)
-            .obstacles
-            .iter()
-            .map(|((_, replica), obstacle)| (replica.clone(), obstacle_kind(obstacle)))
-            .collect()
+        keys.iter().filter_map(|key| Some(state.candidates.get(key)?.labels.clone())).collect()
     }
 
     /// Returns, for each group and replica, the shortest time for which one of the shards that it leads can
@@ -279,12 +227,6 @@ impl Positions {
     pub(crate) fn ttls(&self) -> Vec<(KeyValue, Duration)> {
         lock(&self.state).ttls.values().cloned().collect()
     }
-}
-
-/// Returns a short name for an obstacle, without the details of its error. `late-grant` means that the store
-/// granted the lease too late for it to be trusted.
-pub(crate) fn obstacle_kind(obstacle: &Obstacle) -> &'static str {
-    if let Obstacle::Store(error) = obstacle { error.kind().as_str() } else { "late-grant" }
 }
 
 #[cfg(test)]

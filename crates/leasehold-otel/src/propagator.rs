@@ -1,10 +1,13 @@
-//! Converts between OpenTelemetry and the W3C trace contexts in messages, records and environment variables.
+//! Converts between OpenTelemetry and the W3C trace contexts in messages, records, headers and environment
+//! variables.
 
+use axum::http::HeaderMap;
 use leasehold::{observe::Propagator, store::TraceContext};
 use opentelemetry::{
-    Context, SpanId, TraceFlags, TraceId,
+    Context, SpanId, TraceFlags, TraceId, global,
     trace::{SpanContext, TraceContextExt, TraceState},
 };
+use opentelemetry_http::HeaderExtractor;
 use std::{
     io::{self, Write},
     panic::{AssertUnwindSafe, catch_unwind},
@@ -12,6 +15,30 @@ use std::{
 };
 use tracing::Span;
 use tracing_opentelemetry::OpenTelemetrySpanExt;
+
+/// Makes `span` a child of the client's span that the headers of an HTTP request name. Call it before the span
+/// is first entered.
+///
+/// The global propagator reads the headers. Unless you have set one, [it reads](crate::Setup::start)
+/// `traceparent` and `tracestate`. The span stays as it is if they name no valid trace, if it has already been
+/// entered, or if it is not exported.
+///
+/// With a parent-based sampler, which is the default, the client then decides whether the request is sampled.
+/// So remove these headers from requests that you do not trust.
+///
+/// ```
+/// # let request = axum::http::Request::new(());
+/// let span = tracing::info_span!("request", otel.kind = "server");
+/// leasehold_otel::continue_trace(&span, request.headers());
+/// ```
+pub fn continue_trace(span: &Span, headers: &HeaderMap) {
+    let parent = global::get_text_map_propagator(|propagator| {
+        propagator.extract_with_context(&Context::new(), &HeaderExtractor(headers))
+    });
+    if parent.span().span_context().is_valid() {
+        let _ = span.set_parent(parent);
+    }
+}
 
 /// Converts leasehold's [`TraceContext`] to a remote OpenTelemetry [`SpanContext`].
 ///

@@ -66,7 +66,7 @@ pub struct Setup {
     pub(crate) external_meter: Option<Meter>,
     pub(crate) clock: Arc<dyn Clock>,
     /// The check behind `/readyz`.
-    pub(crate) ready: Box<dyn Fn() -> bool + Send + Sync>,
+    pub(crate) ready: Arc<dyn Fn() -> bool + Send + Sync>,
     /// Warnings about ignored settings, which [`Telemetry::observe`] logs later.
     pub(crate) warnings: Warnings,
 }
@@ -91,7 +91,7 @@ impl Setup {
             has_external_traces: false,
             external_meter: None,
             clock: Arc::new(BootClock),
-            ready: Box::new(|| true),
+            ready: Arc::new(|| true),
             warnings: Warnings::new(),
         }
     }
@@ -167,7 +167,7 @@ impl Setup {
     /// A `Replica` of `leasehold-service` does that for you, from the moment at which it gets this telemetry, and
     /// waits for the warm-ups even if `/readyz` has answered 200 before.
     pub fn ready(mut self, ready: impl Fn() -> bool + Send + Sync + 'static) -> Self {
-        self.ready = Box::new(ready);
+        self.ready = Arc::new(ready);
         self
     }
 
@@ -239,6 +239,25 @@ impl Setup {
     }
 
     /// Starts telemetry. If there is nothing to export or serve, this starts no threads.
+    ///
+    /// # OpenTelemetry's globals
+    ///
+    /// So that your own metrics and traces are exported too, this sets each of these that you have not set:
+    ///
+    /// | global | is set to | if |
+    /// |---|---|---|
+    /// | the meter provider | [`Telemetry::meter_provider`] | a built-in exporter sends or serves metrics |
+    /// | the tracer provider | the provider of [`Telemetry::tracer`] | the built-in exporter sends traces |
+    /// | the text map propagator | W3C Trace Context, whatever `OTEL_PROPAGATORS` says | traces are sent, or [external](Self::external_traces) |
+    ///
+    /// * A meter, instrument or tracer that you took from [`opentelemetry::global`] **before** this call stays
+    ///   a no-op for good. So does one from another minor version of `opentelemetry`, which has its own globals.
+    /// * A global that you set **later** replaces this one. Existing instruments and tracers keep their
+    ///   provider, and so do leasehold's. Do not set one during this call, from another thread.
+    /// * OpenTelemetry's no-op types count as not set. To propagate nothing, set an empty
+    ///   `TextMapCompositePropagator`. To drop your own metrics or spans, set a provider without an exporter.
+    /// * The globals stay set after the shutdown, and then export nothing. A second `Telemetry` of the same
+    ///   process does not replace them.
     ///
     /// # Errors
     /// [`SetupError`] for an invalid setting, or if the address for Prometheus cannot be used. An unreachable

@@ -7,7 +7,7 @@ use crate::{
     error::{SetupError, Undelivered},
     exporters::{self, Delivery, TrackedExporter},
     flush::{ExportRuntime, Flush, Pipeline},
-    layer,
+    globals, layer,
     meter::Meter,
     page::{self, Page},
     processor::Processor,
@@ -15,7 +15,7 @@ use crate::{
     sampler::KeepLeaderChanges,
 };
 use futures_util::FutureExt;
-use leasehold::{Node, NodeBuilder, shutdown::Signals, store::sync::lock};
+use leasehold::{Node, NodeBuilder, shutdown::Signals};
 use opentelemetry::{metrics::MeterProvider, trace::TracerProvider};
 use opentelemetry_sdk::{
     Resource,
@@ -27,7 +27,7 @@ use std::{
     net::SocketAddr,
     panic::{AssertUnwindSafe, resume_unwind},
     sync::{
-        Arc, Mutex, Once, OnceLock,
+        Arc, Once, OnceLock,
         atomic::{AtomicBool, Ordering},
     },
     thread,
@@ -90,15 +90,16 @@ pub struct Telemetry {
     /// `leasehold` command shows only when it runs as a daemon.
     minor_warnings: Warnings,
     log_warnings_once: Once,
+    /// The readiness check of [`Setup::ready`].
+    user_ready_check: Arc<dyn Fn() -> bool + Send + Sync>,
     /// The additional readiness check that `require_ready` sets.
     extra_ready_check: Arc<OnceLock<ReadyCheck>>,
-    /// Whether `/readyz` has answered 200, after which it waits for no warm-up.
-    was_ready: Arc<Mutex<bool>>,
     is_stopping: watch::Sender<bool>,
 }
 
 impl Telemetry {
-    /// Starts telemetry with the settings of the `OTEL_*` variables: see [`Setup::from_env`].
+    /// Starts telemetry with the settings of the `OTEL_*` variables: see [`Setup::from_env`]. It also sets
+    /// [OpenTelemetry's globals](Setup::start), unless you have.
     ///
     /// # Errors
     /// [`SetupError`] for an invalid setting, or if the address for Prometheus cannot be used.
@@ -127,8 +128,8 @@ impl Telemetry {
             warnings: std::mem::take(&mut setup.warnings),
             minor_warnings: Warnings::new(),
             log_warnings_once: Once::new(),
+            user_ready_check: setup.ready.clone(),
             extra_ready_check: Arc::default(),
-            was_ready: Arc::default(),
             is_stopping: watch::Sender::new(false),
         };
 
@@ -149,17 +150,28 @@ impl Telemetry {
             telemetry.meter = Some(Arc::new(Meter::new(meter, setup.max_lease_labels, setup.clock.clone())));
         }
 
-        let needs_runtime = setup.traces || setup.metrics || setup.prometheus.is_some();
-        if !needs_runtime {
-            return Ok(telemetry);
+        if setup.traces || setup.metrics || setup.prometheus.is_some() {
+            let export_runtime = ExportRuntime::start().map_err(SetupError::Thread)?;
+            let runtime = export_runtime.handle().clone();
+            telemetry.flush.export_runtime = Some(export_runtime);
+            let _entered = runtime.enter();
+            telemetry.start_exporters(setup, &runtime)?;
         }
-
-        let export_runtime = ExportRuntime::start().map_err(SetupError::Thread)?;
-        let runtime = export_runtime.handle().clone();
-        telemetry.flush.export_runtime = Some(export_runtime);
-        let _entered = runtime.enter();
-        telemetry.start_exporters(setup, &runtime)?;
+        // This comes last, so that a start that fails leaves no provider behind.
+        telemetry.set_default_globals();
         Ok(telemetry)
+    }
+
+    fn set_default_globals(&self) {
+        if let Some(provider) = self.meter_provider() {
+            globals::set_default_meter_provider(provider);
+        }
+        if let Some(traces) = &self.flush.traces {
+            globals::set_default_tracer_provider(&traces.provider);
+        }
+        if self.propagator.is_some() {
+            globals::set_default_propagator();
+        }
     }
 
     /// Whether `setup` or the environment asks to sample every change of leader. An invalid variable adds a
@@ -270,9 +282,7 @@ impl Telemetry {
                 registry,
                 positions: meter.positions().clone(),
                 reload_failed: meter.reload_failed().clone(),
-                ready: self.ready_check(setup.ready),
-                meter: meter.clone(),
-                was_ready: self.was_ready.clone(),
+                ready: self.ready_check(),
             };
             self.address = Some(page::serve(page, address, runtime)?);
         }
@@ -281,7 +291,8 @@ impl Telemetry {
     }
 
     /// Builds the check behind `/readyz`: the process must not be stopping, and all checks must pass.
-    fn ready_check(&self, user_check: ReadyCheck) -> ReadyCheck {
+    fn ready_check(&self) -> ReadyCheck {
+        let user_check = self.user_ready_check();
         let is_stopping = self.is_stopping.clone();
         let extra_ready_check = self.extra_ready_check.clone();
         Box::new(move || {
@@ -346,10 +357,18 @@ impl Telemetry {
     /// The process then counts as new again, because an earlier answer has known nothing of its warm-ups.
     #[doc(hidden)]
     pub fn require_ready(&self, is_ready: impl Fn() -> bool + Send + Sync + 'static) {
-        let mut was_ready = lock(&self.was_ready);
-        if self.extra_ready_check.set(Box::new(is_ready)).is_ok() {
-            *was_ready = false;
+        if self.extra_ready_check.set(Box::new(is_ready)).is_ok()
+            && let Some(meter) = &self.meter
+        {
+            meter.positions().vitals.forget_readiness();
         }
+    }
+
+    /// Returns the check of [`Setup::ready`], which a `Replica` also applies to its own readiness.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn user_ready_check(&self) -> Arc<dyn Fn() -> bool + Send + Sync> {
+        self.user_ready_check.clone()
     }
 
     /// Shows in a metric and at `/healthz` whether the `leasehold` command could reload its crontab.
@@ -374,6 +393,7 @@ impl Telemetry {
     }
 
     /// Returns the provider for your own metrics. `None` unless a built-in exporter sends or serves metrics.
+    /// It is also the [global provider](Setup::start), unless you have set one.
     #[must_use]
     pub fn meter_provider(&self) -> Option<&SdkMeterProvider> {
         self.flush.metrics.as_ref().map(|pipeline| &pipeline.provider)
@@ -381,6 +401,10 @@ impl Telemetry {
 
     /// Resolves when [`run`](Self::run) begins to stop. Give it to your server, as in axum's
     /// `with_graceful_shutdown`: `run` then lets the server finish its open requests.
+    ///
+    /// A server that closes its port resets the connections that it has not yet read from. Unless your load
+    /// balancer drops the process before the signal, wait a few seconds after this future before you stop the
+    /// server. `/readyz` answers 503 meanwhile, and the wait counts towards the timeout of `run`.
     pub fn stopping(&self) -> impl Future<Output = ()> + Clone + Send + use<> {
         let mut is_stopping = self.is_stopping.subscribe();
         async move { drop(is_stopping.wait_for(|is_stopping| *is_stopping).await) }.shared()

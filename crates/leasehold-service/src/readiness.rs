@@ -1,8 +1,11 @@
 //! Tracks persistent failures of a network's services, for the readiness probe.
 
-use std::sync::{
-    Arc, OnceLock,
-    atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed},
+use std::{
+    fmt,
+    sync::{
+        Arc, OnceLock,
+        atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed},
+    },
 };
 
 /// Counts the failures that last until an operator acts. A [`Replica`](crate::Replica) is not ready while the
@@ -15,19 +18,31 @@ pub struct Readiness(Arc<AtomicUsize>);
 #[must_use = "dropping it ends the failure"]
 pub struct Unready(Readiness);
 
-/// The state behind `/readyz`, which is served even before the network exists.
-#[derive(Debug, Default)]
+/// A replica's conditions for readiness. `/readyz` asks for them even before the network exists.
+#[derive(Default)]
 pub(crate) struct Probe {
     /// Whether `Replica::run` has been called, and has not begun to shut down.
     pub(crate) is_running: AtomicBool,
     /// The readiness of the network, which is set when the network has started.
     pub(crate) network: OnceLock<Readiness>,
+    /// The check that the application has given to its telemetry, if any.
+    pub(crate) user_check: Option<Arc<dyn Fn() -> bool + Send + Sync>>,
 }
 
 impl Probe {
-    #[cfg(feature = "telemetry")]
     pub(crate) fn is_ready(&self) -> bool {
         self.is_running.load(Relaxed) && self.network.get().is_some_and(Readiness::is_ready)
+    }
+
+    /// This is not a part of `is_ready`, because `/readyz` makes this check itself.
+    pub(crate) fn passes_user_check(&self) -> bool {
+        self.user_check.as_ref().is_none_or(|check| check())
+    }
+}
+
+impl fmt::Debug for Probe {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Probe").field("is_ready", &self.is_ready()).finish_non_exhaustive()
     }
 }
 

@@ -1,6 +1,7 @@
 //! [`Replica`]: the startup and the graceful shutdown of one process of a service.
 
 mod environment;
+mod probes;
 mod startup;
 
 use crate::{
@@ -41,7 +42,8 @@ const HANDOFF_DELAY: Duration = Duration::from_secs(1);
 /// One process of a service. A replica starts a node and a network, owns the elections that it serves, and
 /// shuts everything down gracefully. Clones are cheap, and refer to the same replica.
 ///
-/// Start it with [`from_env`](Self::from_env), serve your actors, and end `main` with [`run`](Self::run). For
+/// Start it with [`from_env`](Self::from_env), serve your actors, and end `main` with [`run`](Self::run).
+/// Your own HTTP server can answer probes with [`readiness`](Self::readiness) and [`health`](Self::health). For
 /// entities, use the type of the same name in `leasehold-entity`.
 ///
 /// The constructors and `run` return [`BoxError`]s. In a function that returns `anyhow::Result`, convert them
@@ -78,6 +80,7 @@ pub struct Replica {
     pub node: Node,
     /// The connections to the other replicas.
     pub network: Network,
+    stop_delay: Duration,
     stop_within: Duration,
     probe: Arc<Probe>,
     owned: Arc<Mutex<Owned>>,
@@ -121,6 +124,10 @@ impl Replica {
     /// only if a variable names their collector. If your service has a subscriber of its own, use
     /// `from_env_with_subscriber`, or no spans are exported. If it also sets up OpenTelemetry itself, use
     /// `from_env_with_telemetry`.
+    ///
+    /// The telemetry also becomes OpenTelemetry's global meter provider, tracer provider and propagator, except
+    /// for those that you have set. So create your instruments after this call: earlier ones record nothing.
+    /// `Setup::start` of `leasehold-otel` has the exact rules, which apply to the other constructors too.
     ///
     /// A log that nobody reads does not block the replica. The latest 4 MiB are kept, and the log later says
     /// how many lines are missing. `process::exit` and a crash lose the lines that are still queued. These
@@ -251,14 +258,23 @@ impl Replica {
             #[cfg(feature = "telemetry")]
             telemetry: Some(telemetry),
         }));
-        Ok((Self { node, network, stop_within: environment.stop_within, probe, owned }, resource))
+        let Environment { stop_delay, stop_within, .. } = environment;
+        Ok((Self { node, network, stop_delay, stop_within, probe, owned }, resource))
     }
 
-    /// Creates a replica from a node and a network that you have started yourself. It has no telemetry, and a
-    /// shutdown timeout of 20 s.
+    /// Creates a replica from a node and a network that you have started yourself. It has no telemetry, no
+    /// delay before its shutdown, and a shutdown timeout of 20 s.
     #[must_use]
     pub fn new(node: Node, network: Network) -> Self {
-        Self { node, network, stop_within: STOP_WITHIN, probe: Arc::default(), owned: Arc::default() }
+        let probe = Arc::new(Probe { network: network.client.readiness.clone().into(), ..Probe::default() });
+        Self {
+            node,
+            network,
+            stop_delay: Duration::ZERO,
+            stop_within: STOP_WITHIN,
+            probe,
+            owned: Arc::default(),
+        }
     }
 
     /// Starts a replica for tests, with its own memory store and without sockets. The store and the wall
@@ -335,7 +351,7 @@ impl Replica {
     /// gracefully.
     ///
     /// `server` is called once, with a future that resolves when shutdown begins. Bind the server's listener
-    /// first, because the readiness endpoint `/readyz` can answer 200 from this call on, once the elections
+    /// first, because the replica can be [ready](Self::readiness) from this call on, once the elections
     /// and groups that keep warm have [warmed up](leasehold::Election::warmed_up). If you have no
     /// server, pass `|stopping| stopping`.
     ///
@@ -360,22 +376,29 @@ impl Replica {
     ///
     /// When a signal arrives, the replica shuts down in this order:
     ///
-    /// - `/readyz` starts to answer 503, and [`Stopping`] resolves.
+    /// - `/readyz` and [`readiness`](Self::readiness) start to answer 503.
+    /// - The replica goes on serving and leading for `LEASEHOLD_STOP_DELAY` (0 s by default), or until a second
+    ///   signal. The times below count from the end of this delay.
+    /// - [`Stopping`] resolves.
     /// - The node [hands its leases over](Node::shutdown) as soon as the server has ended, or after at
     ///   most 1 s.
     /// - If the server is still running at the shutdown timeout (20 s by default), its future is dropped.
     /// - Telemetry gets another 2 s to flush.
     ///
+    /// A server that stops resets the connections that it has not yet read from, and closes idle ones, on which
+    /// a request may be on its way. So the delay must last until no client sends to this replica any more.
+    ///
     /// Requests in flight can still acquire locks until the server has ended. With the default timeout, they
-    /// can do so for at most 16 s after the signal. So can every other task outside of a worker. End your loops
+    /// can do so for at most 16 s after `Stopping`. So can every other task outside of a worker. End your loops
     /// and waits for leases by [`Stopping`], or they may begin a job that the end of the shutdown cuts off.
     ///
     /// Return from `main` when this method returns.
     ///
     /// # Errors
     /// Returns the server's error. Also fails if an election or a group has failed permanently, or if the
-    /// node has ended by itself. In that case, the node is shut down before the server, and each gets the
-    /// full timeout. Fails before it calls `server` if the signal handlers cannot be installed.
+    /// node has ended by itself. In that case, the replica turns unready at once, and makes no delay. The node
+    /// is shut down before the server, and each gets the full timeout. Fails before it calls `server` if the
+    /// signal handlers cannot be installed.
     ///
     /// # Panics
     /// If the server panics, or outside of a tokio runtime with I/O.
@@ -391,17 +414,18 @@ impl Replica {
         let mut serve = pin!(serve.catch_unwind());
 
         self.probe.is_running.store(true, Relaxed);
+        let end_readiness = || self.probe.is_running.store(false, Relaxed);
         // `early_exit` is the server's outcome if it ends first, and `failure` is an error of the node.
         let (early_exit, failure) = tokio::select! {
             biased;
-            () = signals.wait_to_stop(&self.node) => (None, None),
-            result = leasehold::extension::shutdown_on_failure(&self.node, within) => (None, result.err()),
+            () = self.wait_for_signal_and_delay(&mut signals) => (None, None),
+            result = leasehold::extension::shutdown_on_failure(&self.node, within, end_readiness) => (None, result.err()),
             exit = &mut serve => {
                 leasehold::extension::set_shutdown_trigger(&self.node, "its server has ended");
                 (Some(exit), None)
             }
         };
-        self.probe.is_running.store(false, Relaxed);
+        end_readiness();
         tracing::info!(target: TARGET, ?within, "this replica is stopping");
         // Dropping the sender resolves `Stopping`.
         drop(stop_tx);
@@ -444,6 +468,17 @@ impl Replica {
         Ok(stopped)
     }
 
+    /// Waits for a signal, and then gives load balancers time to notice that the replica is not ready.
+    async fn wait_for_signal_and_delay(&self, signals: &mut Signals) {
+        signals.wait_to_stop(&self.node).await;
+        self.probe.is_running.store(false, Relaxed);
+        let delay = self.stop_delay;
+        if !delay.is_zero() {
+            tracing::info!(target: TARGET, ?delay, "this replica is no longer ready, and stops after the delay");
+            let _ = timeout(delay, signals.wait()).await;
+        }
+    }
+
     #[cfg(feature = "telemetry")]
     async fn flush_telemetry(&self) {
         let telemetry = lock(&self.owned).telemetry.take();
@@ -457,8 +492,8 @@ impl Replica {
 
 type ProtocolOf<A> = <<A as Actor>::Msg as ServiceMessage>::Protocol;
 
-/// A future that resolves when [`Replica::run`] begins to shut down. Your server should then stop accepting
-/// requests. Give a clone to each long-lived stream, so that it can end too.
+/// A future that resolves when [`Replica::run`] begins to shut down, after `LEASEHOLD_STOP_DELAY`. Your server
+/// should then stop accepting requests. Give a clone to each long-lived stream, so that it can end too.
 #[derive(Debug, Clone)]
 pub struct Stopping(Shared<oneshot::Receiver<()>>);
 

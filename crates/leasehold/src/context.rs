@@ -16,6 +16,7 @@ use crate::{
         resources::ResourceTelemetry,
         spans::Traces,
         telemetry,
+        vitals::Vitals,
     },
     stop_plan::StopPlan,
     stopped::WorstOutcome,
@@ -55,6 +56,9 @@ pub(crate) struct Shared {
     pub(crate) replica: ReplicaId,
     pub(crate) events: Events,
     pub(crate) meters: Meters,
+    pub(crate) vitals: Arc<Vitals>,
+    /// Each renewer of an exclusive lease keeps a clone, so the node leads while there is one.
+    pub(crate) leading: Arc<()>,
     /// Measures stalls of the runtimes.
     pub(crate) probe: Probe,
     pub(crate) traces: Traces,

@@ -473,6 +473,7 @@ impl ElectionState {
         // after it.
         let trace = std::mem::take(&mut self.args.options.trace);
         let options = AcquireOptions { trace, begun: self.args.ctx.now(), ..self.args.options.clone() };
+        self.args.ctx.vitals.clear_obstacle(&options.name, &self.args.ctx.replica);
         self.args.ctx.events.emit(&options.name, None, Happening::Campaigning);
         let election = me.clone();
         let mailbox = Callback::new(move |msg: CampaignMsg| drop(election.cast(msg.into())));

@@ -16,6 +16,7 @@ pub use crate::{
         failure::{record_error, truncate},
         incidents::Incidents,
         spans::{OwnedSpan, local_parent},
+        vitals::{ProbeResult, Vitals},
     },
     shards::{
         loads::PublishedLoads,
@@ -119,6 +120,19 @@ pub fn quiesce_span(term: &Term) -> Span {
     term.work.leadership().and_then(Leadership::take_quiesce_span).unwrap_or_else(Span::none)
 }
 
+/// Answers a liveness probe for one node.
+#[must_use]
+pub fn health(node: &Node) -> ProbeResult {
+    let ctx = node.context();
+    ctx.vitals.health(Arc::strong_count(&ctx.leading) > 1, "")
+}
+
+/// Answers a readiness probe for one node. `accepts_requests` checks the conditions of the application.
+#[must_use]
+pub fn readiness(node: &Node, accepts_requests: &dyn Fn() -> bool) -> ProbeResult {
+    node.context().vitals.readiness(accepts_requests)
+}
+
 /// Records what makes a node shut down, such as `SIGTERM`, for the traces of its handoffs. Only the first
 /// call has an effect.
 pub fn set_shutdown_trigger(node: &Node, trigger: &str) {
@@ -127,11 +141,17 @@ pub fn set_shutdown_trigger(node: &Node, trigger: &str) {
 
 /// Like [`on_signal`](crate::shutdown::on_signal), for a caller that listens for the signals itself. tokio
 /// wakes two listeners in any order, so a second one could shut the node down before the caller drains.
+/// `before_shutdown` is called as soon as the failure is known.
 ///
 /// # Errors
 /// If the node has ended by itself, or one of its elections has failed.
-pub async fn shutdown_on_failure(node: &Node, within: Duration) -> std::io::Result<Stopped> {
+pub async fn shutdown_on_failure(
+    node: &Node,
+    within: Duration,
+    before_shutdown: impl FnOnce(),
+) -> std::io::Result<Stopped> {
     let failure = node.failure().await;
+    before_shutdown();
     crate::shutdown::shut_down(node, within, failure).await
 }
 

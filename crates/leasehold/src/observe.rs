@@ -17,6 +17,7 @@ pub(crate) mod spans;
 pub(crate) mod standing;
 pub(crate) mod subscriber;
 pub(crate) mod telemetry;
+pub(crate) mod vitals;
 
 pub use self::{
     event::{Event, Happening, WorkerOutcome},

@@ -75,6 +75,17 @@ async fn the_counter_keeps_its_leases_where_its_argument_or_else_its_variable_sa
     }
 }
 
+#[tokio::test]
+async fn the_counter_listens_where_its_variable_says_with_and_without_its_argument() {
+    let taken = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let address = taken.local_addr().unwrap().to_string();
+    for argument in [Some(STORE), None] {
+        let (dir, mut counter) = (tempfile::tempdir().unwrap(), Command::new(COUNTER));
+        counter.args(argument).env("LEASEHOLD_LISTEN", &address).current_dir(&dir);
+        Process::spawn(&mut counter).unwrap().error_line(&address, PATIENCE).await;
+    }
+}
+
 /// `cargo xtask release` builds the programs of a release, and names one of them in `variable`.
 async fn share_counters_with(variable: &str) {
     let Some(program) = std::env::var_os(variable) else {
@@ -214,6 +225,7 @@ fn variables_that_cannot_work_are_named_before_anything_is_opened() {
         ("LEASEHOLD_INSECURE_PLAINTEXT=no", "must be true or false"),
         ("LEASEHOLD_RENEWAL_THREAD=1", "LEASEHOLD_RENEWAL_THREAD must be true or false"),
         ("LEASEHOLD_STOP_WITHIN=20", "must be a duration"),
+        ("LEASEHOLD_STOP_DELAY=2h", "LEASEHOLD_STOP_DELAY must be a duration"),
     ] {
         let mut carts = spawn_carts(dir.path(), variables);
         assert!(!carts.blocking_exit(PATIENCE).success());

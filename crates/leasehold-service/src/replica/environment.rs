@@ -19,6 +19,8 @@ pub(super) struct Environment {
     pub(super) listen: String,
     /// The address that other replicas should dial, if one is configured.
     pub(super) advertise: Option<String>,
+    /// How long the replica goes on serving after a signal, while it is not ready.
+    pub(super) stop_delay: Duration,
     /// The shutdown timeout.
     pub(super) stop_within: Duration,
     pub(super) transport: Transport,
@@ -51,6 +53,14 @@ pub fn variable(name: &str) -> Result<Option<String>, String> {
 fn read_flag(name: &str) -> Result<bool, String> {
     let Some(text) = variable(name)? else { return Ok(false) };
     text.parse().map_err(|_| format!("{name} must be true or false"))
+}
+
+fn read_stop_delay() -> Result<Duration, String> {
+    let Some(text) = variable("LEASEHOLD_STOP_DELAY")? else { return Ok(Duration::ZERO) };
+    match duration("", &text) {
+        Ok(delay) if delay <= Duration::from_hours(1) => Ok(delay),
+        _ => Err("LEASEHOLD_STOP_DELAY must be a duration from 0s to 1h, such as 5s".to_owned()),
+    }
 }
 
 fn read_stop_within() -> Result<Duration, String> {
@@ -89,6 +99,7 @@ impl Environment {
 
         let is_plaintext = read_flag("LEASEHOLD_INSECURE_PLAINTEXT")?;
         let has_renewal_thread = read_flag("LEASEHOLD_RENEWAL_THREAD")?;
+        let stop_delay = read_stop_delay()?;
         let stop_within = read_stop_within()?;
         let replica = read_replica_id()?;
         let store = variable("LEASEHOLD_STORE")?;
@@ -138,6 +149,6 @@ impl Environment {
             );
             DEFAULT_STORE.to_owned()
         });
-        Ok(Self { store, has_renewal_thread, replica, listen, advertise, stop_within, transport })
+        Ok(Self { store, has_renewal_thread, replica, listen, advertise, stop_delay, stop_within, transport })
     }
 }

@@ -38,7 +38,7 @@ impl Startup {
 
     /// Uses telemetry that the application has started, and adds the replica's readiness check to it.
     pub(super) fn with_telemetry(telemetry: Telemetry) -> Self {
-        let probe = Arc::<Probe>::default();
+        let probe = Arc::new(Probe { user_check: Some(telemetry.user_ready_check()), ..Probe::default() });
         let shared_probe = probe.clone();
         telemetry.require_ready(move || shared_probe.is_ready());
         Self { probe, telemetry }

@@ -100,6 +100,8 @@ pub(crate) struct RenewerState {
     me: Callback<RenewerMsg>,
     pub(crate) alarm: Alarm,
     _probe_guard: ProbeGuard,
+    /// Tells the liveness probe that the node leads. `None` for a shared lease.
+    _leading: Option<Arc<()>>,
     /// Sends notices to the worker. Set once the worker has been spawned.
     notify: Option<Callback<Notice>>,
 }
@@ -215,9 +217,11 @@ impl RenewerState {
             ctx.on_outranked(&name, Stale { presented, ..stale });
             renewer.call(RenewerMsg::Outranked(stale));
         });
+        let is_shared = args.term.is_shared();
         Self {
             id: TenureId::fresh(),
             _probe_guard: args.ctx.probe.track_lease(args.timing),
+            _leading: if is_shared { None } else { Some(args.ctx.leading.clone()) },
             args,
             me,
             alarm,

@@ -17,6 +17,7 @@ use crate::{
         probe::Probe,
         resources::ResourceTelemetry,
         spans::{Propagator, Traces},
+        vitals::Vitals,
     },
     stopped::WorstOutcome,
     term::WalkBudget,
@@ -183,7 +184,7 @@ impl NodeBuilder {
         Box::pin(self.spawn_node())
     }
 
-    async fn spawn_node(self) -> Result<Node, StartError> {
+    async fn spawn_node(mut self) -> Result<Node, StartError> {
         let worker_runtime = Handle::try_current().map_err(|_| StartError::NoRuntime)?;
         let replica = self.replica.transpose()?.unwrap_or_else(ReplicaId::generate);
         let has_renewal_runtime = self.renew_on.is_some();
@@ -193,6 +194,9 @@ impl NodeBuilder {
         let store = StoreHandle::new(self.store);
         let floors = Floors::default();
         let is_metered = !self.meters.is_empty();
+        let vitals = Arc::<Vitals>::default();
+        let measured = vitals.clone();
+        self.meters.push(Box::new(move |measurement| measured.record(measurement)));
         let meters = Meters::new(self.meters);
         // The probe measures the runtime's lag, and is disabled with a custom clock.
         let (clock, probe) = match self.clock {
@@ -236,6 +240,8 @@ impl NodeBuilder {
             replica,
             events,
             meters,
+            vitals,
+            leading: Arc::default(),
             probe,
             resource_telemetry: Arc::new(resource_telemetry),
             refusals: OnceLock::new(),

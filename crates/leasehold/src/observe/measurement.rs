@@ -441,19 +441,18 @@ impl RefUnwindSafe for Measurement<'_> {}
 /// A user's callback for measurements.
 pub(crate) type Meter = dyn Fn(&Measurement<'_>) + Send + Sync;
 
-/// Delivers the measurements of one node to its meters. Without a meter, a measurement costs one comparison.
+/// Delivers the measurements of one node to its meters.
 #[derive(Clone, Default)]
-pub(crate) struct Meters(Option<Arc<[Box<Meter>]>>);
+pub(crate) struct Meters(Arc<[Box<Meter>]>);
 
 impl Meters {
     pub(crate) fn new(meters: Vec<Box<Meter>>) -> Self {
-        if meters.is_empty() { Self(None) } else { Self(Some(meters.into())) }
+        Self(meters.into())
     }
 
     /// Passes `measurement` to each meter. A meter's panic is caught and logged.
     pub(crate) fn record(&self, measurement: &Measurement<'_>) {
-        let Some(meters) = &self.0 else { return };
-        for meter in meters.iter() {
+        for meter in self.0.iter() {
             // Meters run on the recording task, which may be renewing a lease, so contain their panics.
             if catch_unwind(AssertUnwindSafe(|| meter(measurement))).is_err() {
                 crate::observe::telemetry::meter_panicked(&measurement);
@@ -484,6 +483,6 @@ impl Drop for SharedHoldCount {
 
 impl fmt::Debug for Meters {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Meters({})", self.0.as_ref().map_or(0, |meters| meters.len()))
+        write!(f, "Meters({})", self.0.len())
     }
 }
