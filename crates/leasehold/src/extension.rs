@@ -21,7 +21,7 @@ pub use crate::{
         loads::PublishedLoads,
         suspects::{Pause, Suspects},
     },
-    term::{Gate, Intercepted, StopRequest, panic_text},
+    term::{Gate, Intercepted, StopRequest, StopTree, panic_text},
     unfit::Unfit,
 };
 pub use entities::{Handler, HandlerActor, Input};

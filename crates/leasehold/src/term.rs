@@ -35,7 +35,7 @@ pub(crate) use claim::{ClaimState, SemaphorePlace};
 pub(crate) use elected::{ElectedWorker, WorkerPhase};
 pub(crate) use forest::{Role, Root, WalkBudget};
 pub(crate) use interception::Interceptor;
-pub use interception::{Gate, Intercepted};
+pub use interception::{Gate, Intercepted, StopTree};
 pub(crate) use leadership::{Leadership, PendingWarmUp, WarmUpOutput, Warmth};
 pub use notice::{Notice, Pulse};
 pub(crate) use pacer::paced;

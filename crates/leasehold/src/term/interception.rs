@@ -8,6 +8,7 @@ use leasehold_core::sync::lock;
 use ractor::ActorCell;
 use std::{
     any::Any,
+    fmt,
     sync::{Arc, Mutex},
 };
 use tokio::sync::mpsc;
@@ -21,6 +22,24 @@ pub enum Intercepted {
     Started(ActorCell),
     /// A `Quiesce` or `Resume`, which the service must forward to the actor.
     Notice(Notice),
+    /// The actor is the root of a [`Tree`](crate::Tree). This comes before `Started`.
+    Tree(StopTree),
+}
+
+/// Asks the root of a tree to stop, in the way that its user has chosen.
+pub struct StopTree(Box<dyn Fn(ActorCell, Notice) + Send + Sync>);
+
+impl StopTree {
+    /// Passes a `Quiesce` on to the tree.
+    pub fn call(&self, root: ActorCell, quiesce: Notice) {
+        (self.0)(root, quiesce);
+    }
+}
+
+impl fmt::Debug for StopTree {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("StopTree")
+    }
 }
 
 /// A filter that is called before and after each message of a worker actor.
@@ -43,6 +62,10 @@ pub(crate) struct Interceptor {
 impl Interceptor {
     pub(crate) fn new(gate: Arc<dyn Gate>, events: mpsc::UnboundedSender<Intercepted>) -> Self {
         Self { gate, events, quiesce_span: Mutex::new(None) }
+    }
+
+    pub(crate) fn on_tree(&self, stop: impl Fn(ActorCell, Notice) + Send + Sync + 'static) {
+        let _ = self.events.send(Intercepted::Tree(StopTree(Box::new(stop))));
     }
 
     pub(crate) fn on_started(&self, actor: ActorCell) {

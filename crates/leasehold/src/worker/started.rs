@@ -43,6 +43,14 @@ impl LocalWorker {
 /// Passes a notice to an actor. The function calls user code, so it may block or panic.
 pub(super) type OnNotice = Box<dyn Fn(ActorCell, Notice) + Send + Sync>;
 
+/// Calls `on_notice`, and logs its panic.
+pub(super) fn call_on_notice(term: &Term, on_notice: &OnNotice, actor: ActorCell, notice: Notice) {
+    let has_panicked = catch_unwind(AssertUnwindSafe(|| on_notice(actor, notice))).is_err();
+    if has_panicked {
+        telemetry::notice_panicked(term.claim.grant.claim());
+    }
+}
+
 /// The worker actor, and the function that passes notices to it.
 struct Recipient {
     actor: ActorCell,
@@ -142,10 +150,7 @@ impl Startup {
         {
             interceptor.on_notice(notice);
         } else {
-            let has_panicked = catch_unwind(AssertUnwindSafe(|| on_notice(actor.clone(), notice))).is_err();
-            if has_panicked {
-                telemetry::notice_panicked(term.claim.grant.claim());
-            }
+            call_on_notice(term, on_notice, actor.clone(), notice);
         }
 
         if is_inherited_note {

@@ -2,7 +2,7 @@
 
 use super::{
     BeforeWork, LocalWorker, SpawnedWorker, WorkerFactory,
-    started::{OnNotice, Startup},
+    started::{OnNotice, Startup, call_on_notice},
     watched::{WorkerArgs, supervised_worker},
 };
 use crate::{
@@ -106,7 +106,7 @@ use tokio::{runtime::Handle, task::JoinHandle};
 ///
 /// To let a linked actor outlive the term on purpose, link it to a supervisor outside the tree. Calling
 /// `unlink` alone may not be enough.
-#[must_use = "a tree is started only by `lead_tree`"]
+#[must_use = "a tree is started only by `lead_tree` or `serve_tree`"]
 pub struct Tree<A: Actor> {
     root: A,
     args: A::Arguments,
@@ -213,7 +213,7 @@ async fn spawn_root<A: Actor>(
     term.check().map_err(|lost| SpawnErr::StartupFailed(Box::new(lost)))?;
     let Tree { root: actor, args, name, stop } = make_tree(&*make, &term).await?;
 
-    let on_notice = stop_on_quiesce::<A>(&term, stop);
+    let on_notice = pass_to_service(&term, stop_on_quiesce::<A>(&term, stop));
 
     // `before_work` has already run above, so the worker gets an empty hook.
     let worker_args =
@@ -240,6 +240,15 @@ fn stop_on_quiesce<A: Actor>(term: &Term, stop: StopFn<A::Msg>) -> OnNotice {
             }
         }
     })
+}
+
+/// Gives `on_notice` to the service in front of the root, which stops the tree once its calls are answered,
+/// and returns a handler that does nothing. Without a service, returns `on_notice`.
+fn pass_to_service(term: &Term, on_notice: OnNotice) -> OnNotice {
+    let Some(interceptor) = term.interceptor() else { return on_notice };
+    let term = term.clone();
+    interceptor.on_tree(move |root, notice| call_on_notice(&term, &on_notice, root, notice));
+    Box::new(|_, _| {})
 }
 
 /// Calls the user's closure in the context of the term, and turns a panic into a failed start.
