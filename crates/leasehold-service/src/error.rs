@@ -216,7 +216,8 @@ impl Reason {
 }
 
 /// Tells a subscriber that it may have missed events. The subscription continues with the oldest event that
-/// is still available.
+/// is still available. The keys of a lease share their buffers, so a subscriber of a key also gets a gap if the
+/// missing events were all for other keys.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum Gap {
@@ -242,9 +243,18 @@ pub enum PublishError {
     /// The term is over.
     #[error("the event was not published, because the term is over")]
     TermOver,
-    /// The event is too large, or cannot be written as JSON.
+    /// The event is too large or cannot be written as JSON, or its key is invalid.
     #[error("the event was not published: {0}")]
     Invalid(Reason),
+    /// The key belongs to another shard of the group, so its subscribers would never get the event.
+    #[error(
+        "the event was not published, because its key belongs to shard {owner}; \
+         assign keys to shards with `Layout::shard_of`"
+    )]
+    OtherShard {
+        /// The index of the key's shard.
+        owner: u32,
+    },
 }
 
 leasehold::store::debug_as_message!(PublishError);

@@ -115,7 +115,7 @@ pub fn variant<P: Protocol>(json: &[u8]) -> Option<&'static str> {
 
 /// Subscribes to the events of one key.
 pub async fn subscribe<P: Protocol>(proxy: &Proxy<P>, key: &str) -> Result<Subscription<P::Event>, Reason> {
-    proxy.subscribe_to_key(key).await
+    proxy.subscribe_to_entity(key).await
 }
 
 /// Fails if `network` cannot serve on `node`: it does not listen, belongs to another replica, or has a limit

@@ -7,7 +7,8 @@
 //! Replicas of different releases exchange the following formats, so changes must be backward compatible:
 //!
 //! - A keyed call is the JSON of the request, a line feed, and a [`Header`].
-//! - A keyed event is the key as a JSON string, and then the JSON of the event.
+//! - A keyed event is the key as a JSON string, and then the JSON of the event. An event without a key is only
+//!   its JSON, and is for the subscribers of all keys.
 //! - A mark is an event whose key ends with a NUL, which an entity's key cannot contain.
 //! - The reply to a watch is followed by a line feed and a [`Position`].
 
@@ -32,6 +33,13 @@ use tokio::{sync::oneshot, time::Instant};
 
 /// The capacity to reserve for the JSON of a header, in addition to its key and call id.
 const HEADER_OVERHEAD: usize = 64;
+
+/// The longest entity kind, key or call id.
+pub(crate) const MAX_NAME_BYTES: usize = 200;
+/// The NUL that ends the key of a mark, as JSON writes it.
+pub(crate) const MARK_SUFFIX: &[u8] = br"\u0000";
+/// The longest [`key_prefix`]: each byte of a key and the NUL of a mark may be escaped, between two quotes.
+const MAX_PREFIX_BYTES: usize = (MAX_NAME_BYTES + 1) * MARK_SUFFIX.len() + 2;
 
 /// The header that follows the request of a keyed call.
 #[derive(Clone, Serialize, Deserialize)]
@@ -105,11 +113,10 @@ impl fmt::Debug for Header {
 /// Checks that an entity kind, a key or a call id has 1 to 200 bytes, and no NUL, which PostgreSQL cannot
 /// store in a text. `what` names the value in the error.
 pub fn check_name(what: &str, name: &str) -> Result<(), String> {
-    const MAX_BYTES: usize = 200;
     match name.len() {
-        1..=MAX_BYTES if name.contains('\0') => Err(format!("the {what} contains a NUL")),
-        1..=MAX_BYTES => Ok(()),
-        bytes => Err(format!("the {what} has {bytes} bytes, but must have 1 to {MAX_BYTES}")),
+        1..=MAX_NAME_BYTES if name.contains('\0') => Err(format!("the {what} contains a NUL")),
+        1..=MAX_NAME_BYTES => Ok(()),
+        bytes => Err(format!("the {what} has {bytes} bytes, but must have 1 to {MAX_NAME_BYTES}")),
     }
 }
 
@@ -127,10 +134,27 @@ pub(crate) fn key_prefix(key: &str) -> Vec<u8> {
     serde_json::to_vec(key).unwrap_or_default()
 }
 
-/// Returns the JSON of `event` if it is a mark of the key whose events begin with `prefix`.
-pub(crate) fn strip_mark<'a>(event: &'a [u8], prefix: &[u8]) -> Option<&'a [u8]> {
-    let (_closing_quote, unclosed_key) = prefix.split_last()?;
-    event.strip_prefix(unclosed_key)?.strip_prefix(br#"\u0000""#)
+/// Splits a keyed event into its [`key_prefix`] and its JSON. Returns `None` for an event without a key. That
+/// may be a JSON string too, but then nothing follows the string.
+pub(crate) fn split_key(event: &[u8]) -> Option<(&[u8], &[u8])> {
+    if event.first() != Some(&b'"') {
+        return None;
+    }
+    let mut index = 1;
+    while index < MAX_PREFIX_BYTES {
+        match event.get(index)? {
+            b'"' if index + 1 < event.len() => return Some(event.split_at(index + 1)),
+            b'\\' => index += 2,
+            _ => index += 1,
+        }
+    }
+    None
+}
+
+/// Returns whether `prefix` is that of a mark of the key whose events begin with `key_prefix`.
+pub(crate) fn is_mark_of(prefix: &[u8], key_prefix: &[u8]) -> bool {
+    let Some((_closing_quote, unclosed_key)) = key_prefix.split_last() else { return false };
+    prefix.strip_prefix(unclosed_key).and_then(|rest| rest.strip_suffix(b"\"")) == Some(MARK_SUFFIX)
 }
 
 /// The position of a reply in the event sequence of its lease.

@@ -51,7 +51,7 @@
 //! * [`Network`]: a node's connections, and its listener.
 //! * [`Transport`]: how those connections are secured.
 //! * [`Reply`], [`Peer`], [`Publisher`] and [`ServiceMessage`]: what the actor uses.
-//! * [`call!`], [`Proxy`], [`Sharded`] and [`Subscription`]: what its callers use.
+//! * [`call!`], [`Proxy`], [`Sharded`], [`Partitioned`] and [`Subscription`]: what its callers use.
 //!
 //! # Features
 //! The feature `tls`, which is on by default, adds mutual TLS. `sqlite` and `postgres` add those stores, and
@@ -89,7 +89,7 @@ pub use peer::Peer;
 #[allow(deprecated, reason = "released programs use it")]
 pub use protocol::Service;
 pub use protocol::{Protocol, ServiceMessage};
-pub use proxy::{Credit, Event, Proxy, Sharded, Subscription};
+pub use proxy::{Credit, Event, Partitioned, Proxy, Sharded, Subscription};
 #[doc(hidden)]
 pub use replica::variable;
 pub use replica::{Replica, Stopping};
@@ -102,10 +102,11 @@ pub use leasehold;
 /// What a service usually imports: `use leasehold_service::prelude::*;`.
 pub mod prelude {
     pub use crate::{
-        CallError, Network, Proxy, Publisher, Replica, Reply, Sharded, Stopping, Transport, call, protocol,
+        CallError, Network, Partitioned, Proxy, Publisher, Replica, Reply, Sharded, Stopping, Transport,
+        call, protocol,
     };
     pub use leasehold::{
-        BoxError, Node, Term,
+        BoxError, Node, Term, Tree,
         ractor::{Actor, ActorRef},
     };
 }

@@ -1,14 +1,14 @@
 //! [`Network`] and its builder: starts the listener, serves elected actors, and creates proxies.
 
 use crate::{
-    NetworkError, Protocol, Proxy, Publisher, ServiceMessage, Sharded, Transport, health,
+    NetworkError, Partitioned, Protocol, Proxy, Publisher, ServiceMessage, Sharded, Transport, health,
     limits::Limits,
     proxy::Client,
     server::{Adapter, ServedGroup, Server, ServiceSettings, ServiceWorker, listener},
 };
 use futures_util::future::{BoxFuture, OptionFuture};
 use leasehold::{
-    Election, ElectionBuilder, LeaseName, Node, RosterEntry, Term, WorkResult, Worker,
+    Election, ElectionBuilder, LeaseName, Node, RosterEntry, Term, Tree, WorkResult, Worker,
     extension::{self, Health, Unfit},
     presence::Address,
     ractor::Actor,
@@ -185,6 +185,51 @@ impl Network {
         self.lead_shards(shards, Adapter::of_actor::<A>(), None, make).await
     }
 
+    /// Like [`serve_actor`](Self::serve_actor), for the root of a [`Tree`], which can have a
+    /// [name](Tree::named) and [its own way to stop](Tree::stop_with). Otherwise the tree runs as with
+    /// [`ElectionBuilder::lead_tree`].
+    ///
+    /// In a graceful stop, the admitted calls are answered first, also those that the root has passed on to its
+    /// children. Only then is the root asked to stop, and [`Term::quiescing`] resolves. The root gets no
+    /// [notices](ServiceMessage::notice).
+    ///
+    /// # Errors
+    /// Like [`serve_actor`](Self::serve_actor).
+    pub async fn serve_tree<A, F>(&self, election: ElectionBuilder, make: F) -> Result<Election, NetworkError>
+    where
+        A: Actor<Msg: ServiceMessage>,
+        F: Fn(Term, Publisher<<A::Msg as ServiceMessage>::Protocol>) -> Tree<A> + Send + Sync + 'static,
+    {
+        let PreparedService { builder, server, settings } =
+            self.prepare::<<A::Msg as ServiceMessage>::Protocol>(election, Adapter::of_tree::<A>())?;
+        Ok(builder.lead_tree(move |term| make(term.clone(), server.begin(&term, &settings))).await?)
+    }
+
+    /// Like [`serve_tree`](Self::serve_tree), with one tree for each shard or partition that this replica leads.
+    ///
+    /// # Errors
+    /// Like [`serve_actor_shards`](Self::serve_actor_shards).
+    pub async fn serve_tree_shards<K, A, F>(
+        &self,
+        shards: ShardsBuilder<K>,
+        make: F,
+    ) -> Result<Shards<K>, NetworkError>
+    where
+        K: Clone + Send + Sync + 'static,
+        A: Actor<Msg: ServiceMessage>,
+        F: Fn(K, Term, Publisher<<A::Msg as ServiceMessage>::Protocol>) -> Tree<A> + Send + Sync + 'static,
+    {
+        let PreparedService { builder, server, settings } = self
+            .prepare_shards::<<A::Msg as ServiceMessage>::Protocol, K>(
+                shards,
+                Adapter::of_tree::<A>(),
+                None,
+            )?;
+        Ok(builder
+            .lead_tree(move |shard, term| make(shard, term.clone(), server.begin(&term, &settings)))
+            .await?)
+    }
+
     /// Like [`serve_actor`](Self::serve_actor), for a [`Service`](crate::Service).
     ///
     /// The service receives the previous leader's note (the state that it handed over) before the first call.
@@ -286,6 +331,15 @@ impl Network {
         count: u32,
     ) -> Result<Sharded<P>, NetworkError> {
         Ok(Sharded::new(&self.client, Layout::new(name, count)?, self.limits.validate()?))
+    }
+
+    /// Creates the proxies for the group `name`, which has [named partitions](Node::partitions). Call this
+    /// once, and clone the result.
+    ///
+    /// # Errors
+    /// [`NetworkError`] for an invalid name, or a limit that is out of range.
+    pub fn partitioned<P: Protocol>(&self, name: impl AsRef<str>) -> Result<Partitioned<P>, NetworkError> {
+        Ok(Partitioned::new(&self.client, LeaseName::new(name.as_ref())?, self.limits.validate()?))
     }
 
     /// Starts the election, and registers each of its terms with the server before `make` creates the worker.

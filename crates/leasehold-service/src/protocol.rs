@@ -83,20 +83,23 @@ macro_rules! protocol {
     };
 }
 
-/// Calls the elected actor and awaits its answer, like ractor's `call!`. The [`Reply`] must be the variant's
-/// last field.
+/// Calls the elected actor and awaits its answer, like ractor's `call!`. It is short for
+/// [`proxy.ask(|reply| …).await`](crate::Proxy::ask), and fills in the [`Reply`]:
 ///
-/// `call!(proxy, Msg::Add, 5)` is short for
-/// [`proxy.ask(|reply| Msg::Add(5, reply)).await`](crate::Proxy::ask).
+/// | you write | it sends | the `Reply` must be |
+/// |---|---|---|
+/// | `call!(proxy, Msg::Add, 5)` | `Msg::Add(5, reply)` | the last field |
+/// | `call!(proxy, Msg::Set { count: 5 })` | `Msg::Set { count: 5, reply }` | the field `reply` |
 ///
 /// ```
 /// # use leasehold_service::{CallError, Proxy, Reply, call, protocol};
 /// # #[derive(serde::Serialize, serde::Deserialize)]
-/// enum Msg { Add(u64, Reply<u64>), Name(Reply<String>) }
+/// enum Msg { Add(u64, Reply<u64>), Name(Reply<String>), Set { count: u64, reply: Reply<()> } }
 /// # protocol!(Msg, name = "counter");
 /// # async fn example(counter: Proxy<Msg>) -> Result<(), CallError> {
 /// let count: u64 = call!(counter, Msg::Add, 5)?;
 /// let name: String = call!(counter, Msg::Name)?;
+/// call!(counter, Msg::Set { count })?;
 /// # Ok(())
 /// # }
 /// ```
@@ -117,6 +120,10 @@ macro_rules! protocol {
 macro_rules! call {
     ($proxy:expr, $variant:path $(, $argument:expr)* $(,)?) => {
         $proxy.ask(|reply| $variant($($argument,)* reply)).await
+    };
+    // A `path` fragment cannot begin a struct expression, so this matches the segments.
+    ($proxy:expr, $($variant:ident)::+ { $($field:ident $(: $value:expr)?),* $(,)? } $(,)?) => {
+        $proxy.ask(|reply| $($variant)::+ { $($field $(: $value)?,)* reply }).await
     };
 }
 

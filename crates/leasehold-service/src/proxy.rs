@@ -17,15 +17,18 @@
 //! | it joins the stream to that process, unless an earlier release cannot take it there | `proxy/stream.rs`, `wire/stream.rs`, `server/stream.rs` |
 //! | it goes in parts when the link has room, and so does its reply | `wire/outbox.rs`, `wire/window.rs` |
 //! | events take the same way, in a line of their own | `server/events.rs`, `proxy/events.rs` |
+//! | the leader leaves out the events of keys that the process does not want | `proxy/keys.rs`, `wire/filter.rs`, `server/reader.rs` |
 //! | the term admits it, ahead of any `Quiesce` | `server/grpc.rs`, `server.rs`, `server/admission.rs` |
 //! | it waits in line until the actor is free, or is refused; a call to an entity waits only for its key | `server/line.rs` |
 
 mod client;
 mod events;
 mod hints;
+mod keys;
 mod leases;
 mod link;
 mod locator;
+mod partitioned;
 mod payload;
 mod pool;
 mod relay;
@@ -37,13 +40,14 @@ mod target;
 pub(crate) use client::Client;
 pub use hints::{Hints, Listening};
 pub(crate) use link::{ListenerOwner, probe_listener};
+pub use partitioned::Partitioned;
 pub use sharded::Sharded;
 pub use subscription::{Credit, Event, Subscription};
 
 use crate::{
     CallError::{self, NotDelivered, Unknown},
     Protocol, Reason, Reply, TARGET,
-    keyed::Header,
+    keyed::{Header, check_name},
     limits::{DEFAULT_TIMEOUT, Limits},
     method::Descriptor,
     wire::{self, Envelope, Metadata},
@@ -103,6 +107,8 @@ pub struct Proxy<P> {
     timeout: Duration,
     is_idempotent: bool,
     metadata: Option<Arc<Metadata>>,
+    /// The key whose events `subscribe` returns, or `None` for all events.
+    key: Option<Arc<str>>,
     protocol: PhantomData<fn(P)>,
 }
 
@@ -128,7 +134,14 @@ impl<P: Protocol> Proxy<P> {
     }
 
     const fn from_hub(hub: Arc<Hub>) -> Self {
-        Self { hub, timeout: DEFAULT_TIMEOUT, is_idempotent: false, metadata: None, protocol: PhantomData }
+        Self {
+            hub,
+            timeout: DEFAULT_TIMEOUT,
+            is_idempotent: false,
+            metadata: None,
+            key: None,
+            protocol: PhantomData,
+        }
     }
 
     /// Returns a clone that uses `timeout` for each call. The timeout includes any time spent waiting for a
@@ -210,7 +223,8 @@ impl<P: Protocol> Proxy<P> {
         self.tell(request).await
     }
 
-    /// Subscribes to the events of this and all later leaders.
+    /// Subscribes to the events of this and all later leaders. A proxy from [`Sharded::key`] subscribes to its
+    /// key, like [`subscribe_to`](Self::subscribe_to). Any other gets all events, with or without a key.
     ///
     /// Once this method has returned, the subscriber receives every new event, or a [`Gap`](crate::Gap) in
     /// place of those that it missed. To track the actor's state, subscribe first and then request the
@@ -223,12 +237,37 @@ impl<P: Protocol> Proxy<P> {
     /// # Errors
     /// If no leader is reached within the timeout, or the leader refuses this caller.
     pub async fn subscribe(&self) -> Result<Subscription<P::Event>, Reason> {
-        KeyLocator::new(&self.hub, None).join(self.timeout).await.map(Subscription::new)
+        self.join(self.key.as_deref()).await
     }
 
-    pub(crate) async fn subscribe_to_key(&self, key: &str) -> Result<Subscription<P::Event>, Reason> {
+    /// Like [`subscribe`](Self::subscribe), for the events that are [published to](crate::Publisher::publish_to)
+    /// `key`, and those that are [published](crate::Publisher::publish) to all.
+    ///
+    /// The events keep the [sequence numbers](Event::sequence) of their lease, so a jump in those is no sign of
+    /// a loss. Only a [`Gap`](crate::Gap) is.
+    ///
+    /// # Cost
+    /// The subscribers of keys share one stream, if their proxies are clones or come from the same [`Sharded`]
+    /// or [`Partitioned`]. The leader filters that stream by hashes of their keys, and each subscriber drops the
+    /// events of the others without decoding them. With 1,000 subscribed keys of one lease, the process still
+    /// receives about 6% of the events of all other keys.
+    ///
+    /// # Errors
+    /// Like [`subscribe`](Self::subscribe), and [`Reason::Malformed`] unless the key has 1 to 200 bytes and no
+    /// NUL.
+    pub async fn subscribe_to(&self, key: &str) -> Result<Subscription<P::Event>, Reason> {
+        check_name("key", key).map_err(Reason::Malformed)?;
+        self.join(Some(key)).await
+    }
+
+    async fn join(&self, key: Option<&str>) -> Result<Subscription<P::Event>, Reason> {
+        let start = KeyLocator::new(&self.hub, key).join(self.timeout).await?;
+        Ok(Subscription::new(start, key))
+    }
+
+    pub(crate) async fn subscribe_to_entity(&self, key: &str) -> Result<Subscription<P::Event>, Reason> {
         let start = KeyLocator::new(&self.hub, Some(key)).join(self.timeout).await?;
-        Ok(Subscription::of_key(start, self.hub.clone(), key.into()))
+        Ok(Subscription::of_entity(start, self.hub.clone(), key.into()))
     }
 
     /// Returns a clone that calls only the lease whose events `subscription` reads.
@@ -441,7 +480,7 @@ impl Drop for OutcomeGuard<'_> {
 
 impl<P> Clone for Proxy<P> {
     fn clone(&self) -> Self {
-        Self { hub: self.hub.clone(), metadata: self.metadata.clone(), ..*self }
+        Self { hub: self.hub.clone(), metadata: self.metadata.clone(), key: self.key.clone(), ..*self }
     }
 }
 

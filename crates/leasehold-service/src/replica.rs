@@ -1,18 +1,14 @@
 //! [`Replica`]: the startup and the graceful shutdown of one process of a service.
 
 mod environment;
+mod serving;
 mod startup;
 
-use crate::{
-    Network, NetworkError, Proxy, Publisher, ServiceMessage, Sharded, TARGET, Transport, lock,
-    readiness::Probe,
-};
+use crate::{Network, TARGET, Transport, lock, readiness::Probe};
 use environment::Environment;
 use futures_util::{FutureExt, future::Shared};
 use leasehold::{
-    BoxError, ElectionBuilder, MemoryStore, Node, Stopped, Term, TestWallClock, TokioClock, WorkResult,
-    ractor::Actor,
-    shards::ShardsBuilder,
+    BoxError, MemoryStore, Node, Stopped, TestWallClock, TokioClock, WorkResult,
     shutdown::Signals,
     store::{SystemWallClock, WallClock},
 };
@@ -280,57 +276,6 @@ impl Replica {
         Ok(Self::new(node, network))
     }
 
-    /// Serves an actor whenever this replica wins `election`, and returns a proxy that calls the current
-    /// leader.
-    ///
-    /// `make` creates the actor and its arguments for each term. Unlike with [`Network::serve_actor`], the
-    /// replica keeps the election's handle. See [`Replica`](Replica#examples) for an example.
-    ///
-    /// # Errors
-    /// Like [`Network::serve_actor`].
-    pub async fn serve_actor<A, F>(
-        &self,
-        election: ElectionBuilder,
-        make: F,
-    ) -> Result<Proxy<ProtocolOf<A>>, NetworkError>
-    where
-        A: Actor<Msg: ServiceMessage>,
-        F: Fn(Term, Publisher<ProtocolOf<A>>) -> (A, A::Arguments) + Send + Sync + 'static,
-    {
-        let election = self.network.serve_actor(election, make).await?;
-        let proxy = self.network.proxy(election.name().as_str())?;
-        self.keep(election);
-        Ok(proxy)
-    }
-
-    /// Serves an actor for each shard that this replica leads, and returns the proxies of all shards.
-    ///
-    /// `make` receives the shard number, and creates the actor and its arguments for each term. Unlike with
-    /// [`Network::serve_actor_shards`], the replica keeps the group's handle. See
-    /// [`Sharded`](Sharded#examples) for an example.
-    ///
-    /// # Errors
-    /// Like [`Network::serve_actor_shards`].
-    pub async fn serve_actor_shards<A, F>(
-        &self,
-        shards: ShardsBuilder,
-        make: F,
-    ) -> Result<Sharded<ProtocolOf<A>>, NetworkError>
-    where
-        A: Actor<Msg: ServiceMessage>,
-        F: Fn(u32, Term, Publisher<ProtocolOf<A>>) -> (A, A::Arguments) + Send + Sync + 'static,
-    {
-        let proxies = self.network.sharded(shards.group(), shards.count().unwrap_or_default())?;
-        self.keep(self.network.serve_actor_shards(shards, make).await?);
-        Ok(proxies)
-    }
-
-    /// Keeps `handle`, typically that of an election or a shard group, alive until the last clone of this
-    /// replica is dropped.
-    pub fn keep(&self, handle: impl Any + Send) {
-        lock(&self.owned).served.push(Box::new(handle));
-    }
-
     /// Runs your server until SIGTERM or SIGINT, or until the server ends or panics, and then shuts down
     /// gracefully.
     ///
@@ -454,8 +399,6 @@ impl Replica {
         }
     }
 }
-
-type ProtocolOf<A> = <<A as Actor>::Msg as ServiceMessage>::Protocol;
 
 /// A future that resolves when [`Replica::run`] begins to shut down. Your server should then stop accepting
 /// requests. Give a clone to each long-lived stream, so that it can end too.

@@ -102,6 +102,10 @@ impl<T> Ring<T> {
         }
     }
 
+    pub(crate) const fn max_bytes(&self) -> usize {
+        self.max_bytes
+    }
+
     /// Registers a reader whose next item is at the position `next`.
     pub(crate) fn cursor(&self, next: u64) -> Cursor {
         let next = Arc::new(AtomicU64::new(next));

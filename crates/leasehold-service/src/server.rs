@@ -13,6 +13,7 @@ mod grpc;
 mod line;
 pub(crate) mod listener;
 mod publisher;
+mod reader;
 mod stream;
 
 pub(crate) use actor::{Adapter, ServiceWorker};
@@ -25,18 +26,15 @@ use crate::{
     limits::Limits,
     lock,
     method::Descriptor,
-    ring::Cursor,
-    wire::{BATCH_BYTES, Batch, Envelope, Hint, ProbeMode, Recipient, TermInfo, outbox::Outbox},
+    wire::{Envelope, Hint, ProbeMode, Recipient, TermInfo, filter::KeyFilter, outbox::Outbox},
 };
 use admission::Admission;
 use bytes::Bytes;
-use futures_util::{
-    StreamExt,
-    stream::{BoxStream, unfold},
-};
+use futures_util::stream::BoxStream;
 use leasehold::{
     LeaseName, Node, ReplicaId, Term,
     extension::{Instruments, Witnesses},
+    shards::Layout,
     store::{AttemptId, EndReason},
 };
 use std::{
@@ -102,7 +100,8 @@ pub(crate) struct ServiceSettings {
     limits: Limits,
     /// The name of the group, which metrics use in place of the name of the lease.
     group: Option<LeaseName>,
-    shards: Option<u32>,
+    /// `None` for an election, and for named partitions.
+    layout: Option<Layout>,
     /// The budget for requests. Each term has a share of it.
     requests: Arc<Budget>,
     instruments: Instruments,
@@ -113,13 +112,6 @@ pub(crate) struct ServedGroup {
     pub(crate) name: LeaseName,
     /// The number of its shards, if that is fixed.
     pub(crate) shards: Option<u32>,
-}
-
-/// How far a subscriber has read the events of a term.
-struct EventReader {
-    cursor: Cursor,
-    admission: Arc<Admission>,
-    next: u64,
 }
 
 /// The other end of a connection.
@@ -204,13 +196,14 @@ impl Server {
         group: Option<ServedGroup>,
     ) -> Arc<ServiceSettings> {
         let requests = if group.is_some() { self.requests.share() } else { self.requests.clone() };
-        let shards = group.as_ref().and_then(|group| group.shards);
+        // An invalid count is ignored here, because the builder refuses it when the group is started.
+        let layout = group.as_ref().and_then(|group| Layout::new(group.name.as_str(), group.shards?).ok());
         Arc::new(ServiceSettings {
             protocol: Descriptor::of::<P>(),
             adapter,
             limits,
             group: group.map(|group| group.name),
-            shards,
+            layout,
             requests,
             instruments: self.instruments.clone(),
         })
@@ -383,25 +376,13 @@ impl Server {
         timeout(PROBE_WAIT, lookup).await.unwrap_or(Err(Reason::NotReady))
     }
 
-    /// Returns a stream of a term's events as encoded [`Batch`]es, starting at the sequence number `from`.
-    pub(crate) fn subscribe(&self, to: &Recipient, from: u64) -> Result<BoxStream<'static, Bytes>, Reason> {
-        let admission = self.find(to)?;
-        let reader = EventReader { cursor: admission.events.cursor(from), admission, next: from };
-        let batches = unfold(Some(reader), |reader| async {
-            let EventReader { cursor, admission, next } = reader?;
-            let read = admission.events.read(next, BATCH_BYTES, |first, events| {
-                let numbers = first..first + events.len() as u64;
-                let batch = Batch::encode(first, events.map(|entry| &entry.item));
-                (batch, numbers)
-            });
-            let (batch, numbers) = read.await;
-            cursor.set(numbers.end);
-            if numbers.is_empty() {
-                // An empty batch is the last of its term.
-                return Some((batch, None));
-            }
-            Some((batch, Some(EventReader { cursor, admission, next: numbers.end })))
-        });
-        Ok(batches.boxed())
+    /// Returns a term's events as encoded [batches](crate::wire::Batch), from the sequence number `from`.
+    pub(crate) fn subscribe(
+        &self,
+        to: &Recipient,
+        from: u64,
+        filter: Option<watch::Receiver<KeyFilter>>,
+    ) -> Result<BoxStream<'static, Bytes>, Reason> {
+        Ok(reader::batches(self.find(to)?, from, filter))
     }
 }

@@ -17,6 +17,7 @@
 //! A *term* is one period of leadership, under one fencing token. Its *admission* is open while it takes
 //! calls. A *cast* is a request without a reply. A *receipt* acknowledges data, for congestion control.
 
+pub(crate) mod filter;
 pub(crate) mod liveness;
 pub(crate) mod outbox;
 pub(crate) mod stream;
@@ -64,6 +65,9 @@ pub(crate) const OUTBOX: &str = "leasehold-outbox-bin";
 /// Header of a paced subscription: the first sequence number. Only for a term that [paces
 /// events](TermInfo::paces_events).
 pub(crate) const FROM: &str = "leasehold-from";
+/// Header of a paced subscription: the bits of its first [filter](filter::KeyFilter). Only for a term that
+/// [filters events](TermInfo::filters_events).
+pub(crate) const FILTER: &str = "leasehold-filter-bin";
 /// Header: see [`Envelope::wait`].
 pub(crate) const WAIT: &str = "leasehold-wait-ms";
 pub(crate) const TRACE: &str = "traceparent";
@@ -208,6 +212,9 @@ pub(crate) struct TermInfo {
     /// Whether the leader can send events through the outbox, as it sends replies. Release 0.1.6 cannot.
     #[serde(default)]
     pub(crate) paces_events: bool,
+    /// Whether the leader can filter events by their keys. Otherwise it sends them all.
+    #[serde(default)]
+    pub(crate) filters_events: bool,
     /// How long the probe has waited for open admission, in milliseconds. The rest of its time was the round
     /// trip.
     #[serde(default)]
@@ -223,7 +230,7 @@ pub(crate) struct Hint {
 }
 
 /// Consecutive events of one term. An empty batch says that the term is over, and that all its events were
-/// sent.
+/// sent. On a stream with a filter, a [skip](Self::skip) stands in for the events that were left out.
 #[derive(Clone, Default)]
 pub(crate) struct Batch {
     /// The sequence number of the first event.
@@ -236,9 +243,22 @@ impl Batch {
     /// The bytes of the length that precedes each event.
     pub(crate) const LENGTH: usize = 4;
 
+    /// The first byte of a skip. No JSON begins with it.
+    const SKIP: u8 = 0;
+
+    /// Returns the item that stands in for `count` events: a NUL, and the count in 8 bytes.
+    pub(crate) fn skip(count: u64) -> Bytes {
+        [&[Self::SKIP][..], &count.to_be_bytes()].concat().into()
+    }
+
+    /// Returns the count of `item`, if it is a skip.
+    fn skip_count(item: &[u8]) -> Option<u64> {
+        item.strip_prefix(&[Self::SKIP])?.try_get_u64().ok()
+    }
+
     /// Writes a gRPC message: after its prefix, the first sequence number, and then the events. Numbers are
     /// big-endian.
-    pub(crate) fn encode<'a>(first: u64, events: impl Iterator<Item = &'a Bytes> + Clone) -> Bytes {
+    pub(crate) fn encode<'a>(first: u64, events: impl Iterator<Item = &'a [u8]> + Clone) -> Bytes {
         let size = events.clone().fold(size_of::<u64>(), |size, event| size + Self::LENGTH + event.len());
         let mut bytes = unary::prefix(size);
         bytes.put_u64(first);
@@ -261,13 +281,21 @@ impl Batch {
         events.split_off(..length as usize)
     }
 
-    /// Splits off the first events, until they have at least `bytes` or none is left. Returns `None` if the
-    /// batch is empty.
+    /// Drops the leading skips, and splits off the events that follow, until they have at least `bytes` or
+    /// are no longer consecutive. Returns `None` if no event is left.
     pub(crate) fn split(&mut self, bytes: usize) -> Option<BatchPart> {
+        while let Some(item) = Self::next_event(&mut &self.events[..])
+            && let Some(count) = Self::skip_count(item)
+        {
+            self.first = self.first.saturating_add(count);
+            self.events.advance(Self::LENGTH + item.len());
+        }
+
         let mut rest = &self.events[..];
         let mut count = 0;
         let mut end = 0;
-        while end < bytes && Self::next_event(&mut rest).is_some() {
+        while end < bytes && Self::next_event(&mut rest).is_some_and(|item| Self::skip_count(item).is_none())
+        {
             count += 1;
             end = self.events.len() - rest.len();
         }

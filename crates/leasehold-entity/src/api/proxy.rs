@@ -177,9 +177,9 @@ impl<P: Protocol> EntityRef<P> {
 
     /// Subscribes to the [events](crate::Turn::publish) of this entity, like [`Proxy::subscribe`].
     ///
-    /// The process receives the events of the whole shard, and filters them by key. Sequence numbers are
-    /// therefore not consecutive, and a [`Gap`](leasehold_service::Gap) does not always mean that an event of
-    /// this key was lost.
+    /// The keys of a shard share one sequence of events, which the owner [filters](Proxy::subscribe_to). Sequence
+    /// numbers are therefore not consecutive, and a [`Gap`](leasehold_service::Gap) does not always mean that an
+    /// event of this key was lost.
     ///
     /// # Errors
     /// If the key is invalid, or if its owner is not reached within the timeout or refuses this caller.

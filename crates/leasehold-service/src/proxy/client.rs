@@ -251,6 +251,7 @@ impl Client {
         link.takes_streams = info.takes_streams;
         link.takes_parts = info.takes_parts;
         link.paces_events = info.paces_events;
+        link.filters_events = info.filters_events;
         Ok((link, info))
     }
 

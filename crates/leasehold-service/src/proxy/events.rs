@@ -3,19 +3,21 @@
 //! The leader sends batches of events in parts, which are reassembled and queued here. Two kinds of feedback
 //! go back in the request body. A *receipt* acknowledges that bytes have arrived, for congestion control. A
 //! progress report says how many bytes the subscriber has taken from the queue, and the leader pauses while
-//! too many are left. Both are sent through a [`Lane`], this stream's handle to the shared send queue.
+//! too many are left. Both are sent through a [`Lane`], this stream's handle to the shared send queue, and so
+//! are the changes of the stream's filter.
 
-use super::pool::StreamPermit;
+use super::{keys::FilterUpdates, pool::StreamPermit};
 use crate::{
     lock,
     wire::{
         Batch, LARGEST_BATCH,
+        filter::KeyFilter,
         outbox::Lane,
         stream::{self, Item, UNTAKEN_BYTES, tag},
     },
 };
 use bytes::Bytes;
-use futures_util::stream::{BoxStream, StreamExt, poll_fn};
+use futures_util::stream::{BoxStream, StreamExt, pending, poll_fn, unfold};
 use hyper::body::{Frame, Incoming};
 use leasehold::store::sync::AbortOnDrop;
 use std::{
@@ -23,7 +25,7 @@ use std::{
     sync::{Arc, Mutex},
     task::{Context, Poll, Waker},
 };
-use tokio::runtime::Handle;
+use tokio::{runtime::Handle, sync::watch};
 
 /// Progress is reported to the leader after this many bytes, so that small batches do not each cost a
 /// message.
@@ -51,6 +53,8 @@ struct State {
     taken_bytes: u64,
     /// How many of those bytes the leader knows to be taken.
     reported_bytes: u64,
+    /// Takes the versions of the filter that the leader confirms, until the stream ends.
+    confirmed: Option<watch::Sender<u64>>,
     /// Whether no further batch will arrive.
     has_ended: bool,
     /// Wakes the task that polls the request body.
@@ -63,10 +67,26 @@ impl Receiver {
         Self { shared: Arc::new(Shared { lane, state: Mutex::default() }) }
     }
 
-    /// Returns the body of the request, which carries receipts and progress to the leader.
-    pub(super) fn receipts(&self) -> tonic::body::Body {
+    /// Returns the body of the request, which carries receipts, progress and new filters to the leader.
+    pub(super) fn feedback(&self, updates: Option<FilterUpdates>) -> tonic::body::Body {
         let shared = self.shared.clone();
-        stream::body(move |cx| shared.poll_write(cx))
+        let mut filters = match updates {
+            Some(FilterUpdates { changes, confirmed, .. }) => {
+                lock(&shared.state).confirmed = Some(confirmed);
+                let filters = unfold(changes, async |mut changes| {
+                    changes.changed().await.ok()?;
+                    let filter = changes.borrow_and_update().clone();
+                    Some((filter, changes))
+                });
+                filters.fuse().boxed()
+            }
+            None => pending().boxed(),
+        };
+        stream::body(move |cx| {
+            let new_filter =
+                if let Poll::Ready(filter) = filters.poll_next_unpin(cx) { filter } else { None };
+            shared.poll_write(cx, new_filter)
+        })
     }
 
     /// Reads the response in a task of its own, so that a slow subscriber does not delay receipts.
@@ -127,6 +147,11 @@ impl Shared {
             match tag {
                 tag::PART => state.on_part(&body),
                 tag::REPLY => state.on_last_part(body),
+                tag::FILTER => {
+                    if let Some(confirmed) = &state.confirmed {
+                        confirmed.send_replace(number);
+                    }
+                }
                 tag::MARK => self.lane.on_mark(number),
                 tag::RECEIPT => self.lane.on_receipt(number, &body),
                 // The wire format requires unknown tags to be skipped.
@@ -137,7 +162,7 @@ impl Shared {
     }
 
     /// Polls for the next message to the leader.
-    fn poll_write(&self, cx: &Context<'_>) -> Poll<Option<Frame<Bytes>>> {
+    fn poll_write(&self, cx: &Context<'_>, new_filter: Option<KeyFilter>) -> Poll<Option<Frame<Bytes>>> {
         let mut state = lock(&self.state);
         if state.has_ended {
             self.lane.close();
@@ -148,6 +173,9 @@ impl Shared {
         if state.is_report_due() {
             state.reported_bytes = state.taken_bytes;
             writer.message.push(tag::TAKEN, state.taken_bytes, &[]);
+        }
+        if let Some(filter) = new_filter {
+            writer.message.push(tag::FILTER, filter.version, &filter.bits);
         }
         // Events flow only from the leader, so this end has no batch to add.
         match writer.finish_events(&mut Bytes::new()).finish() {
@@ -187,6 +215,7 @@ impl State {
 
     fn end(&mut self) {
         self.has_ended = true;
+        self.confirmed = None;
         wake(&mut self.body_waker);
         wake(&mut self.subscriber_waker);
     }

@@ -111,6 +111,11 @@ impl Leases {
         Arc::new(Self::watch(client, name.clone(), vec![name.clone()], Scope::Names(vec![name.clone()])))
     }
 
+    /// Watches one named partition. Its metrics have the name of its `group`.
+    pub(super) fn partition(client: &Arc<Client>, group: &LeaseName, name: &LeaseName) -> Arc<Self> {
+        Arc::new(Self::watch(client, group.clone(), vec![name.clone()], Scope::Names(vec![name.clone()])))
+    }
+
     pub(super) fn group(client: &Arc<Client>, layout: &Layout) -> Arc<Self> {
         Arc::new(Self::watch_group(client, layout))
     }

@@ -10,6 +10,7 @@
 
 use super::{
     events::Receiver,
+    keys::Keys,
     payload::Payload,
     pool::{CurrentStream, Pool, StreamKind, StreamPermit},
     stream::{Stream, StreamCall},
@@ -116,18 +117,28 @@ pub(super) struct Link {
     pub(super) to: Recipient,
     /// `to` as JSON, encoded once for all requests.
     encoded_to: Bytes,
-    /// Whether the leader accepts many calls on one stream. Like the next two flags, it is set after a probe.
+    /// Whether the leader accepts many calls on one stream. Like the other flags, it is set after a probe.
     pub(super) takes_streams: bool,
     /// Whether the leader accepts large requests on such a stream, in parts.
     pub(super) takes_parts: bool,
     /// Whether the leader sends events under congestion control.
     pub(super) paces_events: bool,
+    /// Whether the leader filters events by their keys.
+    pub(super) filters_events: bool,
 }
 
 impl Link {
     pub(super) fn new(connection: Connection, to: Recipient) -> Result<Self, Reason> {
         let encoded_to = wire::encode(&to, usize::MAX)?;
-        Ok(Self { connection, encoded_to, to, takes_streams: false, takes_parts: false, paces_events: false })
+        Ok(Self {
+            connection,
+            encoded_to,
+            to,
+            takes_streams: false,
+            takes_parts: false,
+            paces_events: false,
+            filters_events: false,
+        })
     }
 
     /// Returns the address of the leader, unless it is in this process.
@@ -307,17 +318,27 @@ impl Link {
     }
 
     /// Streams the term's events from the sequence number `from`. The stream ends early if the connection
-    /// fails.
-    pub(super) async fn subscribe(&self, from: u64) -> Result<BoxStream<'static, Batch>, Reason> {
+    /// fails. With `keys`, a leader that can do so leaves out most events of other keys.
+    pub(super) async fn subscribe(
+        &self,
+        from: u64,
+        keys: Option<&Keys>,
+    ) -> Result<BoxStream<'static, Batch>, Reason> {
         match &self.connection {
             Connection::Local(server, _) => Ok(server
-                .subscribe(&self.to, from)?
+                .subscribe(&self.to, from, keys.map(Keys::local_filter))?
                 .filter_map(|batch| ready(Batch::decode(batch.slice(unary::PREFIX..))))
                 .boxed()),
             Connection::Remote(pool) if self.paces_events => {
                 let permit = pool.permit(StreamKind::Subscription).await?;
                 let receiver = Receiver::new(pool.outbox.lane());
-                let mut request = self.request(receiver.receipts());
+                let updates = if self.filters_events { keys.map(Keys::begin_stream) } else { None };
+                let filter =
+                    updates.as_ref().map(|updates| BinaryMetadataValue::from_bytes(&updates.first.bits));
+                let mut request = self.request(receiver.feedback(updates));
+                if let Some(filter) = filter {
+                    request.metadata_mut().insert_bin(wire::FILTER, filter);
+                }
                 request.metadata_mut().insert(wire::FROM, from.into());
                 request
                     .metadata_mut()

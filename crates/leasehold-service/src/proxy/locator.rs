@@ -20,7 +20,7 @@ const SEARCH_PAUSE: Duration = Duration::from_secs(1);
 pub(super) struct KeyLocator<'a> {
     /// The hub in the group that the proxy was created for.
     origin: &'a Hub,
-    /// The entity's key, or `None` if the call is not addressed to an entity.
+    /// The key of an entity or of a subscription, if there is one.
     key: Option<&'a str>,
     /// The key's hub in the group that has replaced the original one, if there is such a group.
     successor: Option<Arc<Hub>>,
@@ -72,7 +72,7 @@ impl<'a> KeyLocator<'a> {
     pub(super) async fn join(mut self, timeout: Duration) -> Result<Start, Reason> {
         let deadline = Instant::now() + timeout;
         loop {
-            let reason = match timeout_at(deadline, Box::pin(self.hub().join())).await {
+            let reason = match timeout_at(deadline, Box::pin(self.hub().join(self.key))).await {
                 Ok(Ok(start)) => return Ok(start),
                 Ok(Err(reason)) => reason,
                 Err(_) => return Err(self.hub().target.wait_reason()),

@@ -7,10 +7,16 @@
 //! There is no gap between two terms if the first was read to its end, and the second names it as its
 //! predecessor. A slow subscriber holds up the stream only if the term's publisher is willing to wait.
 //!
+//! The subscribers of keys share a second relay, whose stream the leader filters by their [`Keys`].
+//!
 //! Tokens normally grow from term to term. A new term whose token is not higher is read only if the store
 //! confirms that it is current, which means that the store has lost its counter.
 
-use super::{client::Route, target::Target};
+use super::{
+    client::Route,
+    keys::{KeyGuard, Keys},
+    target::Target,
+};
 use crate::{
     Gap, Reason, TARGET, lock,
     ring::{Amount, Cursor, OVERHEAD, Ring},
@@ -53,6 +59,8 @@ pub(super) type Item = Result<(Fence, Batch), Gap>;
 pub(super) struct Relay {
     pub(super) target: Arc<Target>,
     pub(super) items: Arc<Ring<Item>>,
+    /// `None` if the relay reads all events.
+    keys: Option<Arc<Keys>>,
     /// This is set when the stream has first opened, or failed to.
     connected: Arc<SetOnce<()>>,
     _reader_task: AbortOnDrop,
@@ -64,9 +72,10 @@ pub(super) struct Start {
     /// The position of its first item in the relay's buffer.
     pub(super) next: u64,
     pub(super) cursor: Cursor,
+    pub(super) key_guard: Option<KeyGuard>,
 }
 
-/// The state that the clones of a proxy share: the target of their calls, and the relay of their events. The
+/// The state that the clones of a proxy share: the target of their calls, and the relays of their events. A
 /// relay runs only while there are subscribers.
 pub(super) struct Hub {
     pub(super) target: Arc<Target>,
@@ -74,6 +83,7 @@ pub(super) struct Hub {
     /// successor group, because the proxy's original group tracks all redirects.
     pub(super) follower: Option<Arc<dyn Follow>>,
     relay: Mutex<Weak<Relay>>,
+    relay_of_keys: Mutex<Weak<Relay>>,
 }
 
 /// Redirects entity keys to the *successor*: the group that has replaced their original group.
@@ -87,12 +97,12 @@ pub(super) trait Follow: Send + Sync {
 
 impl Hub {
     pub(super) fn new(target: Arc<Target>, follower: Option<Arc<dyn Follow>>) -> Arc<Self> {
-        Arc::new(Self { target, follower, relay: Mutex::default() })
+        Arc::new(Self { target, follower, relay: Mutex::default(), relay_of_keys: Mutex::default() })
     }
 
     /// Connects to the leader, starts the relay unless it is running, and returns the position at which a new
-    /// subscriber starts.
-    pub(super) async fn join(&self) -> Result<Start, Reason> {
+    /// subscriber of `key`, or of all events, starts.
+    pub(super) async fn join(&self, key: Option<&str>) -> Result<Start, Reason> {
         let target = &self.target;
         let (route, next_event) = loop {
             let route = target.route(|_| true).await?;
@@ -106,38 +116,54 @@ impl Hub {
             }
         };
 
-        let (relay, from) = self.get_or_start_relay(&route, next_event);
-        let cursor = relay.items.cursor(from);
+        let start = self.get_or_start_relay(&route, next_event, key);
         // Wait for the stream to open, because the leader applies backpressure only for connected
         // subscribers.
-        let _ = timeout(CONNECT_TIMEOUT, relay.connected.wait()).await;
-        Ok(Start { relay, next: from, cursor })
+        let _ = timeout(CONNECT_TIMEOUT, start.relay.connected.wait()).await;
+        if let Some(key_guard) = &start.key_guard {
+            key_guard.wait_until_applied().await;
+        }
+        Ok(start)
     }
 
-    /// Returns the relay, which is started if necessary, and the position of its next item.
-    /// A new relay reads the term of `route` from the sequence number `next_event`.
-    fn get_or_start_relay(&self, route: &Route, next_event: u64) -> (Arc<Relay>, u64) {
+    /// Joins the relay, which is started if necessary, at its next item. A new relay reads the term of `route`
+    /// from the sequence number `next_event`.
+    fn get_or_start_relay(&self, route: &Route, next_event: u64, key: Option<&str>) -> Start {
         let target = &self.target;
-        let mut slot = lock(&self.relay);
+        let insert_key = |keys: &Option<Arc<Keys>>| Some(keys.as_ref()?.insert(key?));
+        let mut slot = lock(if key.is_some() { &self.relay_of_keys } else { &self.relay });
         if let Some(relay) = slot.upgrade() {
-            let end = relay.items.end();
-            return (relay, end);
+            let next = relay.items.end();
+            return Start {
+                next,
+                cursor: relay.items.cursor(next),
+                key_guard: insert_key(&relay.keys),
+                relay,
+            };
         }
 
-        let client = &target.leases.client;
+        let keys = key.map(|_| Keys::new());
+        // The key is inserted before the reader starts, so that the first filter has it.
+        let key_guard = insert_key(&keys);
         let items = Arc::new(Ring::new(target.limits.event_bytes));
-        let progress = TermProgress::of(route, next_event);
+        let cursor = items.cursor(0);
         let connected = Arc::new(SetOnce::new());
-        let reader =
-            Reader { target: target.clone(), items: items.clone(), connected: connected.clone(), progress };
+        let reader = Reader {
+            target: target.clone(),
+            items: items.clone(),
+            keys: keys.clone(),
+            connected: connected.clone(),
+            progress: TermProgress::of(route, next_event),
+        };
         let relay = Arc::new(Relay {
             target: target.clone(),
             items,
+            keys,
             connected,
-            _reader_task: AbortOnDrop::from(client.runtime.spawn(reader.run())),
+            _reader_task: AbortOnDrop::from(target.leases.client.runtime.spawn(reader.run())),
         });
         *slot = Arc::downgrade(&relay);
-        (relay, 0)
+        Start { relay, next: 0, cursor, key_guard }
     }
 }
 
@@ -145,6 +171,7 @@ impl Hub {
 struct Reader {
     target: Arc<Target>,
     items: Arc<Ring<Item>>,
+    keys: Option<Arc<Keys>>,
     connected: Arc<SetOnce<()>>,
     progress: TermProgress,
 }
@@ -312,8 +339,8 @@ impl Reader {
             self.progress = TermProgress::of(route, 0);
         }
 
-        let subscribe_result =
-            route.link.unless_replaced(Box::pin(route.link.subscribe(self.progress.next))).await;
+        let subscribe = Box::pin(route.link.subscribe(self.progress.next, self.keys.as_deref()));
+        let subscribe_result = route.link.unless_replaced(subscribe).await;
         let mut max_wait = Duration::ZERO;
         let _ = self.connected.set(());
         let mut batches = match subscribe_result {
@@ -370,20 +397,25 @@ impl Reader {
             parts = parts.into_iter().flat_map(|mut part| from_fn(move || part.batch.split(1))).collect();
         }
 
-        let items = parts.into_iter().map(|part| {
+        let to_item = |part: BatchPart| {
             // Each event is charged `OVERHEAD`. The ring adds it once for each item, so add the rest here.
             let size = part.json_bytes() + (part.count - 1) * OVERHEAD;
             (Ok((fence, part.batch)), size)
-        });
+        };
         if has_room || max_wait.is_zero() {
-            ring.with_room(total, Duration::ZERO, || ring.push(items)).await;
-            self.progress.next += total.count as u64;
+            // A batch of skips has no events, and must not wake the subscribers.
+            if !parts.is_empty() {
+                ring.with_room(total, Duration::ZERO, || ring.push(parts.into_iter().map(to_item))).await;
+            }
         } else {
-            for (item, size) in items {
+            for part in parts {
+                let next = part.batch.first + 1;
+                let (item, size) = to_item(part);
                 ring.with_room(Amount::one(size), *max_wait, || ring.push([(item, size)])).await;
-                self.progress.next += 1;
+                self.progress.next = next;
             }
         }
+        self.progress.next = batch.first;
     }
 
     fn push_gap(&self, cause: Gap) {

@@ -10,7 +10,10 @@ use super::{
     relay::{Follow, Hub},
     target::{Settings, Target},
 };
-use crate::{Protocol, Reason, TARGET, limits::Limits, lock, method::Descriptor, successor};
+use crate::{
+    NetworkError, Protocol, Reason, TARGET, keyed::MAX_NAME_BYTES, limits::Limits, lock, method::Descriptor,
+    successor,
+};
 use leasehold::{LeaseName, shards::Layout};
 use std::{
     fmt,
@@ -109,19 +112,42 @@ impl<P: Protocol> Sharded<P> {
         Settings { protocol: Descriptor::of::<P>(), limits, budget: client.budget.share() }
     }
 
-    /// Returns the proxy of the shard that `key` belongs to. This is cheap. The key is not sent: if the actor
-    /// needs it, put it into the request too.
+    /// Returns the proxy of the shard that `key` belongs to. This is cheap. Calls do not send the key: if the
+    /// actor needs it, put it into the request too.
+    ///
+    /// The proxy [subscribes to the key](Proxy::subscribe_to). Any bytes can choose a shard, but events can be
+    /// [published](crate::Publisher::publish_to) only to a key of 1 to 200 bytes of text. The subscriber of any
+    /// other key gets only the events that are published to all.
     #[must_use]
     pub fn key(&self, key: impl AsRef<[u8]>) -> Proxy<P> {
-        self.shard(self.group.layout.shard_of(key))
+        let key = key.as_ref();
+        // Nothing can be published to the empty key, so it stands in for those that are too long or no text.
+        let text = if key.len() <= MAX_NAME_BYTES { str::from_utf8(key).unwrap_or_default() } else { "" };
+        Proxy { key: Some(text.into()), ..self.proxy(self.group.layout.shard_of(key)) }
+    }
+
+    /// Returns the proxy of the shard with this index. This is cheap. It subscribes to all events of the shard.
+    ///
+    /// # Errors
+    /// [`NetworkError::Config`] if `index` is not below the number of shards.
+    pub fn shard(&self, index: u32) -> Result<Proxy<P>, NetworkError> {
+        let layout = &self.group.layout;
+        if index >= layout.count() {
+            return Err(NetworkError::Config(format!(
+                "group {} has {} shards, numbered from 0, and no shard {index}",
+                layout.name(),
+                layout.count()
+            )));
+        }
+        Ok(self.proxy(index))
     }
 
     /// Returns the proxies of all shards, in shard order.
     pub fn shards(&self) -> impl ExactSizeIterator<Item = Proxy<P>> {
-        (0..self.group.layout.count()).map(|shard| self.shard(shard))
+        (0..self.group.layout.count()).map(|shard| self.proxy(shard))
     }
 
-    fn shard(&self, shard: u32) -> Proxy<P> {
+    fn proxy(&self, shard: u32) -> Proxy<P> {
         Proxy::from_hub(self.group.hub(shard))
     }
 }

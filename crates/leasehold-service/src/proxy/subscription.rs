@@ -2,18 +2,19 @@
 //!
 //! The proxy's [`Relay`] fills that buffer with the events of each *term* (period of leadership).
 //!
-//! A subscription to an entity (a virtual actor) reads the events of its whole shard, and keeps those that
-//! begin with the entity's key. The stream can also contain *marks*: control messages that only
-//! `leasehold-entity` reads.
+//! A subscription to a key, such as that of an entity (a virtual actor), shares the buffer with those to other
+//! keys. It keeps the events that begin with its key, and those without a key. The stream can also contain
+//! *marks*: control messages that only `leasehold-entity` reads.
 
 use super::{
+    keys::KeyGuard,
     locator,
     relay::{Hub, Item, Relay, Start},
     target::Target,
 };
 use crate::{
     Gap, TARGET,
-    keyed::{key_prefix, strip_mark},
+    keyed::{is_mark_of, key_prefix, split_key},
     ring::Cursor,
     wire::{self, Batch},
 };
@@ -50,7 +51,7 @@ const READ_BYTES: usize = 16 << 10;
 pub struct Event<T> {
     /// The fencing token of the term that published it.
     pub fence: Fence,
-    /// The number of the event within that term, from 0.
+    /// The number of the event within that term, from 0. It counts the events of all keys.
     pub sequence: u64,
     /// What was published.
     pub value: T,
@@ -85,9 +86,9 @@ pub struct Subscription<T> {
     pending_read: Option<BoxFuture<'static, (u64, Vec<Item>)>>,
     /// Whether an unreadable event was logged. Only the first one is.
     has_warned: bool,
-    /// The prefix of the entity's events, if the subscription is to an entity. Events of other keys are
-    /// skipped.
+    /// The prefix of the key's events, if the subscription is to a key. Events of other keys are skipped.
     event_prefix: Option<Vec<u8>>,
+    _key_guard: Option<KeyGuard>,
     /// `None` unless the subscription is to an entity.
     origin: Option<EntityOrigin>,
     /// The search for the entity after a gap. A gap is the only sign of a move to another group.
@@ -127,7 +128,7 @@ struct RawEvent {
 }
 
 impl<T: DeserializeOwned + Send + 'static> Subscription<T> {
-    pub(super) fn new(Start { relay, next, cursor }: Start) -> Self {
+    pub(super) fn new(Start { relay, next, cursor, key_guard }: Start, key: Option<&str>) -> Self {
         Self {
             cursor,
             relay,
@@ -136,7 +137,8 @@ impl<T: DeserializeOwned + Send + 'static> Subscription<T> {
             next,
             pending_read: None,
             has_warned: false,
-            event_prefix: None,
+            event_prefix: key.map(key_prefix),
+            _key_guard: key_guard,
             origin: None,
             search: None,
             value: PhantomData,
@@ -144,12 +146,9 @@ impl<T: DeserializeOwned + Send + 'static> Subscription<T> {
     }
 
     /// Creates a subscription to the entity `key`. `origin` is its hub in the proxy's original group.
-    pub(super) fn of_key(start: Start, origin: Arc<Hub>, key: Arc<str>) -> Self {
-        Self {
-            event_prefix: Some(key_prefix(&key)),
-            origin: Some(EntityOrigin { hub: origin, key }),
-            ..Self::new(start)
-        }
+    pub(super) fn of_entity(start: Start, origin: Arc<Hub>, key: Arc<str>) -> Self {
+        let subscription = Self::new(start, Some(&key));
+        Self { origin: Some(EntityOrigin { hub: origin, key }), ..subscription }
     }
 
     /// Waits for the next event. Cancel safe.
@@ -248,7 +247,7 @@ impl<T: DeserializeOwned + Send + 'static> Subscription<T> {
             return Poll::Pending;
         }
         let Some(origin) = self.origin.take() else { return Poll::Pending };
-        *self = Self::of_key(start, origin.hub, origin.key);
+        *self = Self::of_entity(start, origin.hub, origin.key);
         Poll::Ready(())
     }
 
@@ -283,22 +282,20 @@ impl<T: DeserializeOwned + Send + 'static> Subscription<T> {
                 batch.first += 1;
                 *offset += Batch::LENGTH + event.len();
                 let mut is_mark = false;
-                // A subscription to an entity keeps only what has its key, and strips that prefix.
+                // A subscription to a key drops the events of other keys, and strips the prefix of its own.
                 let json = match &self.event_prefix {
                     None => event,
                     // The leader publishes an empty event to report a gap to the subscribers of all keys.
                     Some(_) if event.is_empty() => return Poll::Ready(Err(Gap::LeaderLost)),
-                    Some(prefix) => {
-                        if let Some(json) = event.strip_prefix(prefix.as_slice()) {
-                            json
-                        } else if let Some(json) = strip_mark(event, prefix) {
+                    Some(own_prefix) => match split_key(event) {
+                        None => event,
+                        Some((prefix, json)) if prefix == own_prefix => json,
+                        Some((prefix, json)) if is_mark_of(prefix, own_prefix) => {
                             is_mark = true;
                             json
-                        } else {
-                            // The event belongs to another key.
-                            continue;
                         }
-                    }
+                        Some(_) => continue,
+                    },
                 };
                 return Poll::Ready(Ok(RawEvent { sequence, json: *offset - json.len()..*offset, is_mark }));
             }

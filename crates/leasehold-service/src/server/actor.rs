@@ -80,6 +80,11 @@ impl Adapter {
         Self { is_withdrawn, ..Self::of_worker::<ServiceWorker<A>>(decode) }
     }
 
+    /// Returns the adapter for the root of a tree, which gets no notices.
+    pub(crate) fn of_tree<A: Actor<Msg: ServiceMessage>>() -> Self {
+        Self { notify: |_, _| false, ..Self::of_actor::<A>() }
+    }
+
     /// Returns the adapter for entities (virtual actors). Their calls go straight to a handler, and are not
     /// decoded here.
     pub(crate) fn of_handler() -> Self {

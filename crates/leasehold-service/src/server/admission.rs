@@ -30,15 +30,16 @@ use crate::{
 use bytes::Bytes;
 use leasehold::{
     Fence, Notice, ReplicaId, Term,
-    extension::{self, Intercepted, StopRequest},
+    extension::{self, Intercepted, StopRequest, StopTree},
     ractor::ActorCell,
+    shards::Layout,
     store::{EndReason, Grant, TraceContext},
 };
 use std::{
     panic::{AssertUnwindSafe, catch_unwind},
     sync::{
         Arc, Mutex, OnceLock, Weak,
-        atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed},
+        atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering::Relaxed},
     },
     time::Duration,
 };
@@ -54,6 +55,8 @@ pub(crate) struct Admission {
     /// How long the latest `publish_within` may wait for subscribers, in milliseconds. Zero if there was
     /// none.
     pub(super) event_wait_ms: AtomicU64,
+    /// Whether a `Publisher` has published to a key. Entities never set this.
+    pub(super) has_published_to_key: AtomicBool,
     /// How many turns (runs of an entity's handler) have events that wait for their commit.
     pub(super) unsettled_turns: AtomicUsize,
     /// The redirect that callers and subscribers receive once the term's entities have moved to another
@@ -87,6 +90,7 @@ impl Admission {
         let admission = Arc::new(Self {
             events: Ring::new(settings.limits.event_bytes),
             event_wait_ms: AtomicU64::new(0),
+            has_published_to_key: AtomicBool::new(false),
             unsettled_turns: AtomicUsize::new(0),
             retirement: OnceLock::new(),
             is_draining: watch::Sender::default(),
@@ -133,12 +137,13 @@ impl Admission {
         Ok(TermInfo {
             predecessor: self.predecessor.clone(),
             next_event: self.events.end(),
-            shards: self.line.settings.shards,
+            shards: self.line.settings.layout.as_ref().map(Layout::count),
             trace: self.trace.traceparent().map(|parent| parent.to_string()),
             event_wait_ms: Some(self.event_wait_ms.load(Relaxed)).filter(|wait| *wait > 0),
             takes_streams: true,
             takes_parts: true,
             paces_events: true,
+            filters_events: true,
             waited_ms: waited.as_millis() as u64,
         })
     }
@@ -384,12 +389,13 @@ impl AdmissionTask {
     /// Applies the term's lifecycle notices, from the moment at which its actor has started.
     async fn follow_notices(&self, mut notices_rx: UnboundedReceiver<Intercepted>) {
         let mut actor = None;
+        let mut tree = None;
         let mut notice = None;
         let mut is_quiescing = false;
         loop {
             let apply_notice = async {
                 if let Some(actor) = &actor {
-                    self.apply_notice(actor, notice.take(), &mut is_quiescing).await;
+                    self.apply_notice(actor, tree.as_ref(), notice.take(), &mut is_quiescing).await;
                 }
                 std::future::pending().await
             };
@@ -400,6 +406,7 @@ impl AdmissionTask {
                 never = apply_notice => never,
             };
             match next {
+                Some(Intercepted::Tree(stop)) => tree = Some(stop),
                 Some(Intercepted::Started(started)) => actor = Some(started),
                 Some(Intercepted::Notice(latest)) => notice = Some(latest),
                 None => return,
@@ -443,22 +450,31 @@ impl AdmissionTask {
     ///
     /// A `Quiesce` drains the calls, and asks the actor to stop. Anything else opens admission, except for a
     /// `Resume` that the actor fails to confirm. `is_quiescing` tracks whether the actor was asked to stop.
-    async fn apply_notice(&self, actor: &ActorCell, notice: Option<Notice>, is_quiescing: &mut bool) {
+    /// `tree` is set if the actor is the root of a tree.
+    async fn apply_notice(
+        &self,
+        actor: &ActorCell,
+        tree: Option<&StopTree>,
+        notice: Option<Notice>,
+        is_quiescing: &mut bool,
+    ) {
         let Admission { line, is_draining, .. } = &*self.admission;
         let adapter = &line.settings.adapter;
         match notice {
             Some(Notice::Quiesce { within, done }) => {
                 let time_left = self.close_and_drain(within).await;
                 let quiesce = Notice::Quiesce { within: time_left, done };
-                *is_quiescing =
-                    extension::quiesce_span(&self.term).in_scope(|| (adapter.notify)(actor, quiesce));
-                if !*is_quiescing {
-                    // The actor has no message for `Quiesce`, so stop it here. Wait for its mailbox first,
-                    // because ractor's stop overtakes queued messages.
+                let quiesce_span = || extension::quiesce_span(&self.term);
+                // ractor's stop overtakes queued messages, so a stop first waits for the mailbox.
+                if let Some(tree) = tree {
                     line.wait_for_empty_mailbox().await;
-                    *is_quiescing = true;
+                    quiesce_span().in_scope(|| tree.call(actor.clone(), quiesce));
+                } else if !quiesce_span().in_scope(|| (adapter.notify)(actor, quiesce)) {
+                    // The actor has no message for `Quiesce`, so stop it here.
+                    line.wait_for_empty_mailbox().await;
                     actor.stop(None);
                 }
+                *is_quiescing = true;
                 // The term counts as serving until casts and overdue calls have finished too.
                 line.wait_until_drained().await;
                 line.wait_until_handled().await;

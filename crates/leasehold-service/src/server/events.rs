@@ -1,11 +1,13 @@
 //! The leader's end of a [paced subscription](crate::wire::stream#events).
 //!
 //! The response carries batches of events. In the request body, the subscriber reports how many bytes it has
-//! taken, and no new batch begins while it is at least [`UNTAKEN_BYTES`] behind.
+//! taken, and no new batch begins while it is at least [`UNTAKEN_BYTES`] behind. It also sends the changes of its
+//! filter there.
 
 use crate::{
     unary::PREFIX,
     wire::{
+        filter::KeyFilter,
         outbox::Lane,
         stream::{self, Item, UNTAKEN_BYTES, tag},
     },
@@ -17,6 +19,7 @@ use futures_util::{
 };
 use hyper::body::Incoming;
 use std::task::{Context, Poll};
+use tokio::sync::watch;
 use tonic::Streaming;
 
 /// Writes batches of events to one subscriber, as fast as that subscriber takes them.
@@ -26,6 +29,10 @@ struct Sender {
     /// The request body, which carries the subscriber's acknowledgements.
     feedback: Streaming<Bytes>,
     batches: Fuse<BoxStream<'static, Bytes>>,
+    /// The filter with which `batches` are read, if the subscriber has one.
+    filter: Option<watch::Sender<KeyFilter>>,
+    /// The version of the filter, until the subscriber is told that it applies.
+    unconfirmed_version: Option<u64>,
     /// What is left to send of the latest batch.
     unsent: Bytes,
     /// The total size of the batches that have been sent in whole or in part.
@@ -35,12 +42,19 @@ struct Sender {
 }
 
 /// Returns the body of the response. `batches` are encoded as gRPC messages.
-pub(super) fn serve(batches: BoxStream<'static, Bytes>, lane: Lane, requests: Incoming) -> tonic::body::Body {
+pub(super) fn serve(
+    batches: BoxStream<'static, Bytes>,
+    filter: Option<watch::Sender<KeyFilter>>,
+    lane: Lane,
+    requests: Incoming,
+) -> tonic::body::Body {
     let feedback = stream::messages(requests);
     let mut sender = Sender {
         lane,
         feedback,
         batches: batches.fuse(),
+        filter,
+        unconfirmed_version: None,
         unsent: Bytes::new(),
         started_bytes: 0,
         taken_bytes: 0,
@@ -70,18 +84,27 @@ impl Sender {
             self.started_bytes += self.unsent.len() as u64;
         }
 
-        let message = self.lane.writer(cx).finish_events(&mut self.unsent);
-        match message.finish() {
+        let mut writer = self.lane.writer(cx);
+        if let Some(version) = self.unconfirmed_version.take() {
+            writer.message.push(tag::FILTER, version, &[]);
+        }
+        match writer.finish_events(&mut self.unsent).finish() {
             Some(bytes) => Poll::Ready(Some(bytes.into())),
             None => Poll::Pending,
         }
     }
 
-    /// Records the subscriber's progress, and passes congestion control items to the lane.
+    /// Records the subscriber's progress and filter, and passes congestion control items to the lane.
     fn on_message(&mut self, mut message: Bytes) {
         while let Some(Item { tag, number, body }) = stream::next_item(&mut message) {
             match tag {
                 tag::TAKEN => self.taken_bytes = number,
+                tag::FILTER => {
+                    if let Some(filter) = &self.filter {
+                        filter.send_replace(KeyFilter { version: number, bits: body });
+                        self.unconfirmed_version = Some(number);
+                    }
+                }
                 tag::MARK => self.lane.on_mark(number),
                 tag::RECEIPT => self.lane.on_receipt(number, &body),
                 // The wire format requires unknown tags to be skipped.

@@ -9,7 +9,7 @@ use crate::{
     CallError::{self, NotDelivered},
     Reason,
     unary::{self, ReadBody},
-    wire::{self, Envelope, KEEP_ALIVE, Metadata, ProbeMode, Recipient},
+    wire::{self, Envelope, KEEP_ALIVE, Metadata, ProbeMode, Recipient, filter::KeyFilter},
 };
 use bytes::Bytes;
 use futures_util::{FutureExt, StreamExt, stream::repeat};
@@ -20,7 +20,7 @@ use std::{
     sync::{Arc, atomic::Ordering::Relaxed},
     time::Duration,
 };
-use tokio::time::sleep;
+use tokio::{sync::watch, time::sleep};
 use tonic::{Status, body::Body, metadata::MetadataMap};
 
 /// The size limit of a control request (a probe, a subscription or a hint), excluding a hint's keys.
@@ -129,8 +129,12 @@ async fn dispatch(
         && let Some(from) = text_header(&headers, wire::FROM)
     {
         let from = from.parse().map_err(|_| invalid_header(wire::FROM))?;
-        let batches = server.subscribe(&to, from).map_err(NotDelivered)?;
-        return Ok(response(events::serve(batches, open_lane(), body)));
+        let filter = binary_header(&headers, wire::FILTER)
+            .map(|bits| watch::Sender::new(KeyFilter { version: 0, bits }));
+        let batches = server
+            .subscribe(&to, from, filter.as_ref().map(watch::Sender::subscribe))
+            .map_err(NotDelivered)?;
+        return Ok(response(events::serve(batches, filter, open_lane(), body)));
     }
     if !matches!(method, wire::CALL | wire::CAST) {
         return Box::pin(handle_control(server, &to, method, body)).await.map_err(NotDelivered);
@@ -168,7 +172,7 @@ async fn handle_control(
     }
     let request = read(body, MAX_CONTROL_BYTES).await?;
     if method == wire::SUBSCRIBE {
-        let mut batches = server.subscribe(to, wire::decode(&request)?)?;
+        let mut batches = server.subscribe(to, wire::decode(&request)?, None)?;
         return Ok(response(wire::stream::response(move |cx| batches.poll_next_unpin(cx))));
     }
     // What remains is a probe.

@@ -1,13 +1,13 @@
 //! The handles through which workers and entities publish events.
 //!
 //! Events belong to a *term*, one period of leadership, and are kept in its ring buffer. Actors use a
-//! [`Publisher`]. Entities (virtual actors) use an [`Outlet`], which prefixes each event with the entity's
-//! key, and lets a *turn* (one run of a handler) announce its events before they are committed.
+//! [`Publisher`]. Entities (virtual actors) use an [`Outlet`], which lets a *turn* (one run of a handler)
+//! announce its events before they are committed. Both write the event of a key in the [same way](crate::keyed).
 
 use super::admission::Admission;
 use crate::{
     Protocol, PublishError, Reason,
-    keyed::{KeyedHandler, Position, key_prefix},
+    keyed::{KeyedHandler, Position, check_name, key_prefix},
     ring::Amount,
     wire,
 };
@@ -20,7 +20,7 @@ use std::{
 };
 use tokio::sync::watch;
 
-/// Publishes the events of one term to all [subscribers](crate::Proxy::subscribe). Clones share the same
+/// Publishes the events of one term to its [subscribers](crate::Proxy::subscribe). Clones share the same
 /// sequence.
 ///
 /// # Examples
@@ -72,13 +72,31 @@ impl<P: Protocol> Publisher<P> {
         Self { admission, protocol: PhantomData }
     }
 
-    /// Publishes an event. This never waits: a subscriber that falls too far behind gets a
-    /// [`Gap`](crate::Gap). Events are kept in memory only.
+    /// Publishes an event to all subscribers, also to those of a key. This never waits: a subscriber that falls
+    /// too far behind gets a [`Gap`](crate::Gap). Events are kept in memory only.
     ///
     /// # Errors
     /// [`PublishError`] if the term is over, or the event is too large or cannot be written as JSON.
     pub fn publish(&self, event: &P::Event) -> Result<(), PublishError> {
         self.push(self.encode(event)?)
+    }
+
+    /// Like [`publish`](Self::publish), for the subscribers of `key` and those of the whole lease. A key has 1
+    /// to 200 bytes of text, without a NUL.
+    ///
+    /// The subscribers of a key are those of [`Sharded::key`](crate::Sharded::key) and of
+    /// [`Proxy::subscribe_to`](crate::Proxy::subscribe_to). No subscriber is told the key, so put it into the
+    /// event if those of the whole lease need it.
+    ///
+    /// A key is no access control, because any caller may subscribe to the whole lease. A process with a
+    /// release that lacks this method always does, also with `Sharded::key`.
+    ///
+    /// # Errors
+    /// Like [`publish`](Self::publish), and [`PublishError::Invalid`] for an invalid key. In a group of numbered
+    /// shards, [`PublishError::OtherShard`] if the key [belongs](leasehold::shards::Layout::shard_of) to another
+    /// shard, where its subscribers listen. An election or a named partition can publish to any key.
+    pub fn publish_to(&self, key: &str, event: &P::Event) -> Result<(), PublishError> {
+        self.push(self.encode_with_key(key, event)?)
     }
 
     /// Publishes an event, waiting up to `limit` for slow subscribers to catch up.
@@ -110,26 +128,59 @@ impl<P: Protocol> Publisher<P> {
         limit: Duration,
     ) -> impl Future<Output = Result<(), PublishError>> + Send + use<'a, P> {
         // The event is encoded outside of the future, which would otherwise need an event that is `Sync`.
-        let encode_result = self.encode(event);
-        async move {
-            let json = encode_result?;
-            let Admission { events, event_wait_ms, stop, .. } = &*self.admission;
-            // Subscribers read this limit with a probe, to decide how long their own buffers wait.
-            event_wait_ms.store(limit.as_millis().try_into().unwrap_or(u64::MAX), Relaxed);
-            // Yield now and then, so that a publishing loop which never waits cannot starve its subscribers.
-            tokio::task::coop::consume_budget().await;
-            let publish =
-                |max_wait| events.with_room(Amount::one(json.len()), max_wait, || self.push(json.clone()));
-            tokio::select! {
-                biased;
-                result = publish(limit) => result,
-                () = stop.halfway() => publish(Duration::ZERO).await,
-            }
+        self.push_within(self.encode(event), limit)
+    }
+
+    /// Like [`publish_to`](Self::publish_to), but waits for slow subscribers like
+    /// [`publish_within`](Self::publish_within). The keys of a lease share one buffer, so this may wait for the
+    /// subscriber of another key.
+    ///
+    /// # Errors
+    /// Like [`publish_to`](Self::publish_to).
+    pub fn publish_to_within<'a>(
+        &'a self,
+        key: &str,
+        event: &P::Event,
+        limit: Duration,
+    ) -> impl Future<Output = Result<(), PublishError>> + Send + use<'a, P> {
+        self.push_within(self.encode_with_key(key, event), limit)
+    }
+
+    async fn push_within(
+        &self,
+        encode_result: Result<Bytes, PublishError>,
+        limit: Duration,
+    ) -> Result<(), PublishError> {
+        let json = encode_result?;
+        let Admission { events, event_wait_ms, stop, .. } = &*self.admission;
+        // Subscribers read this limit with a probe, to decide how long their own buffers wait.
+        event_wait_ms.store(limit.as_millis().try_into().unwrap_or(u64::MAX), Relaxed);
+        // Yield now and then, so that a publishing loop which never waits cannot starve its subscribers.
+        tokio::task::coop::consume_budget().await;
+        let publish =
+            |max_wait| events.with_room(Amount::one(json.len()), max_wait, || self.push(json.clone()));
+        tokio::select! {
+            biased;
+            result = publish(limit) => result,
+            () = stop.halfway() => publish(Duration::ZERO).await,
         }
     }
 
     fn encode(&self, event: &P::Event) -> Result<Bytes, PublishError> {
         wire::encode(event, self.admission.line.term.max_bytes).map_err(PublishError::Invalid)
+    }
+
+    fn encode_with_key(&self, key: &str, event: &P::Event) -> Result<Bytes, PublishError> {
+        check_name("key", key).map_err(|why| PublishError::Invalid(Reason::Malformed(why)))?;
+        if let Some(layout) = &self.admission.line.settings.layout {
+            let owner = layout.shard_of(key);
+            if layout.lease(owner) != *self.admission.grant().name() {
+                return Err(PublishError::OtherShard { owner });
+            }
+        }
+        let json = self.encode(event)?;
+        self.admission.has_published_to_key.store(true, Relaxed);
+        Ok([&key_prefix(key)[..], &json].concat().into())
     }
 
     fn push(&self, event: Bytes) -> Result<(), PublishError> {

@@ -69,6 +69,9 @@ pub(crate) mod tag {
     pub(crate) const RECEIPT: u8 = 11;
     /// From a subscriber: the item's number is the total size in bytes of the batches consumed so far.
     pub(crate) const TAKEN: u8 = 12;
+    /// From a subscriber: the bits of its new [filter](crate::wire::filter), with the version as the item's
+    /// number. From the leader, without a body: it applies that version to all later events.
+    pub(crate) const FILTER: u8 = 13;
 }
 
 /// One gRPC message that is being written.

@@ -104,8 +104,11 @@ async fn converse(node: &Node, mut next_term: impl AsyncFnMut()) {
     let network = Network::builder(node, Transport::loopback()).start().await.unwrap();
     let counter = network.proxy::<Counter>("counter").unwrap();
     let mut events = counter.subscribe().await.unwrap();
+    // The release knows no keys, so all its events are for the subscriber of a key too.
+    let mut events_of_key = counter.subscribe_to("ada").await.unwrap();
     let mut next_event = async || {
         let event = within(events.recv()).await.unwrap();
+        assert_eq!(within(events_of_key.recv()).await.as_ref(), Ok(&event));
         (event.fence.get(), event.sequence, event.value)
     };
     counter.cast(Request::Burst(2)).await.unwrap();

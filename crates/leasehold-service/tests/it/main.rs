@@ -21,6 +21,7 @@ mod formats;
 mod handoff_trace;
 #[cfg(feature = "_all-tests")]
 mod intermediaries;
+mod keys;
 mod link;
 mod local;
 mod outages;
@@ -40,4 +41,5 @@ mod subscriptions;
 mod telemetry;
 #[cfg(feature = "tls")]
 mod tls;
+mod trees;
 mod typed;

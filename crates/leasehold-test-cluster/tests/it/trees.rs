@@ -19,8 +19,8 @@ use std::{
 };
 use tokio::time::{sleep, timeout};
 
-/// Two elections, a service, and two shards.
-const LEASES: usize = 5;
+/// Two elections, a service, two shards, and a served shard.
+const LEASES: usize = 6;
 
 #[derive(Default)]
 struct Record {
@@ -107,7 +107,10 @@ async fn start(replica: &Replica, record: Arc<Mutex<Record>>) -> Result<(), BoxE
         Tree::new(root, ()).named(name)
     };
     tokio::spawn(hand_over(election("tree").lead_tree(tree.clone()).await?));
+    let served_tree = tree.clone();
     replica.keep(replica.node.shards("shards", 2).ttl(ttl).lead_tree(move |_, term| tree(term)).await?);
+    let group = replica.node.shards("served", 1).ttl(ttl);
+    replica.serve_tree_shards(group, move |_, term, _| served_tree(term)).await?;
 
     let make = root.clone();
     replica.serve_actor(election("service"), move |term, _| (make(term), ())).await?;

@@ -1,6 +1,6 @@
 //! The client: bursts of calls, watches that begin among them, and a subscription.
 
-use super::service::{Deed, Msg, Office, READER, Shared, Ticker};
+use super::service::{Deed, Msg, Office, READER, Shared, TICKER_KEYS, Ticker};
 use crate::{MS, SECOND};
 use futures_util::{StreamExt, future::join_all, stream::FuturesUnordered};
 use leasehold_entity::prelude::*;
@@ -110,8 +110,27 @@ impl<'a> Callers<'a> {
     /// It never ends.
     pub(super) async fn subscribe(&self) {
         let ticker = self.cluster.network.proxy::<Ticker>("ticker").unwrap();
+        let come_and_go = async {
+            loop {
+                let _ = timeout(3 * SECOND, self.follow(&ticker, Some("b"))).await;
+                sleep(2 * SECOND).await;
+            }
+        };
+        tokio::join!(self.follow(&ticker, None), self.follow(&ticker, Some("a")), come_and_go);
+    }
+
+    /// It never ends.
+    async fn follow(&self, ticker: &Proxy<Ticker>, key: Option<&str>) {
+        let is_wanted = |tick: &u64| {
+            let key_of_tick = TICKER_KEYS[*tick as usize % TICKER_KEYS.len()];
+            key.is_none() || key_of_tick.is_none() || key_of_tick == key
+        };
         let mut events = loop {
-            if let Ok(events) = ticker.subscribe().await {
+            let result = match key {
+                Some(key) => ticker.subscribe_to(key).await,
+                None => ticker.subscribe().await,
+            };
+            if let Ok(events) = result {
                 break events;
             }
             sleep(SECOND).await;
@@ -119,11 +138,10 @@ impl<'a> Callers<'a> {
         let mut last: Option<u64> = None;
         loop {
             let tick = events.recv().await.ok().map(|event| event.value);
-            let skip = last.zip(tick).filter(|(last, tick)| last + 1 != *tick);
-            self.shared
-                .record()
-                .violations
-                .extend(skip.map(|skip| format!("I13: events are missing without a gap: {skip:?}")));
+            let skip = last.zip(tick).filter(|(last, tick)| (last + 1..).find(is_wanted) != Some(*tick));
+            self.shared.record().violations.extend(
+                skip.map(|skip| format!("I13: events of {key:?} are missing without a gap: {skip:?}")),
+            );
             last = tick;
         }
     }

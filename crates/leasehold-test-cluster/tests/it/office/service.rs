@@ -216,6 +216,9 @@ impl Task for Errand {
 pub(super) enum Ticker {}
 protocol!(Ticker, name = "ticker", event = u64);
 
+/// The ticks are published to these keys in turn.
+pub(super) const TICKER_KEYS: [Option<&str>; 4] = [None, Some("a"), Some("b"), Some("b")];
+
 /// Returns what must be kept.
 pub(super) async fn start(replica: Replica, shared: Arc<Shared>) -> Result<impl Sized, BoxError> {
     let (node, storage, settings) = (&replica.node, replica.storage.clone(), shared.settings);
@@ -248,7 +251,12 @@ async fn tick(term: &Term, events: &Publisher<Ticker>, shared: &Shared) {
                 (own < record.highest_fence)
                     .then(|| format!("I4: the ticker works with the old token {own}")),
             );
-            record.ticks += u64::from(events.publish(&(record.ticks + 1)).is_ok());
+            let tick = record.ticks + 1;
+            let result = match TICKER_KEYS[tick as usize % TICKER_KEYS.len()] {
+                Some(key) => events.publish_to(key, &tick),
+                None => events.publish(&tick),
+            };
+            record.ticks += u64::from(result.is_ok());
         }
         sleep(400 * MS).await;
     }

@@ -1,0 +1,96 @@
+//! The keys that the subscribers of one relay want, from which the leader's [filter](KeyFilter) is made.
+//!
+//! A stream begins with the current filter, and sends each change to the leader, which confirms it. A new
+//! subscriber waits for that confirmation, because the leader drops its events until then.
+
+use crate::{keyed::key_prefix, lock, wire::filter::KeyFilter};
+use std::{
+    collections::HashMap,
+    sync::{Arc, Mutex},
+};
+use tokio::sync::watch;
+
+/// A set of keys, each of which stays while it has a [`KeyGuard`].
+pub(super) struct Keys {
+    /// Changes only while `state` is locked.
+    filter: watch::Sender<KeyFilter>,
+    state: Mutex<State>,
+}
+
+#[derive(Default)]
+struct State {
+    /// The number of subscribers, for each bit that is set.
+    subscribers: HashMap<usize, usize>,
+    /// The version of the filter that the leader of the latest stream applies.
+    confirmed: Option<watch::Receiver<u64>>,
+}
+
+/// Keeps one subscriber's key in the filter.
+pub(super) struct KeyGuard {
+    keys: Arc<Keys>,
+    bit: usize,
+}
+
+/// What a stream to another process needs to keep its leader's filter current.
+pub(super) struct FilterUpdates {
+    pub(super) first: KeyFilter,
+    pub(super) changes: watch::Receiver<KeyFilter>,
+    /// Takes the versions that the leader confirms. Drop it when no further batch can arrive.
+    pub(super) confirmed: watch::Sender<u64>,
+}
+
+impl Keys {
+    pub(super) fn new() -> Arc<Self> {
+        Arc::new(Self { filter: watch::Sender::new(KeyFilter::empty()), state: Mutex::default() })
+    }
+
+    pub(super) fn insert(self: &Arc<Self>, key: &str) -> KeyGuard {
+        let bit = KeyFilter::bit_of(&key_prefix(key));
+        let mut state = lock(&self.state);
+        let subscribers = state.subscribers.entry(bit).or_default();
+        *subscribers += 1;
+        if *subscribers == 1 {
+            self.filter.send_modify(|filter| filter.toggle(bit));
+        }
+        KeyGuard { keys: self.clone(), bit }
+    }
+
+    /// Returns the filter for a leader in this process, which sees each change at once.
+    pub(super) fn local_filter(&self) -> watch::Receiver<KeyFilter> {
+        self.filter.subscribe()
+    }
+
+    /// Registers a new stream, which replaces the previous one.
+    pub(super) fn begin_stream(&self) -> FilterUpdates {
+        let mut state = lock(&self.state);
+        let mut changes = self.filter.subscribe();
+        let first = changes.borrow_and_update().clone();
+        let confirmed = watch::Sender::new(first.version);
+        state.confirmed = Some(confirmed.subscribe());
+        FilterUpdates { first, changes, confirmed }
+    }
+}
+
+impl KeyGuard {
+    /// Waits until no later event of this key can be filtered out. That is also so once the stream has ended,
+    /// because the next one begins with the current filter, at the event at which this one has ended.
+    pub(super) async fn wait_until_applied(&self) {
+        let version = self.keys.filter.borrow().version;
+        let confirmed = lock(&self.keys.state).confirmed.clone();
+        if let Some(mut confirmed) = confirmed {
+            let _ = confirmed.wait_for(|confirmed| *confirmed >= version).await;
+        }
+    }
+}
+
+impl Drop for KeyGuard {
+    fn drop(&mut self) {
+        let mut state = lock(&self.keys.state);
+        let subscribers = state.subscribers.entry(self.bit).or_default();
+        *subscribers -= 1;
+        if *subscribers == 0 {
+            state.subscribers.remove(&self.bit);
+            self.keys.filter.send_modify(|filter| filter.toggle(self.bit));
+        }
+    }
+}
