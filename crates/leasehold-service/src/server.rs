@@ -37,6 +37,7 @@ use leasehold::{
     shards::Layout,
     store::{AttemptId, EndReason},
 };
+use reader::EncodedBatch;
 use std::{
     collections::{BTreeMap, HashMap, VecDeque},
     sync::{Arc, Mutex, Weak, atomic::AtomicBool},
@@ -382,7 +383,7 @@ impl Server {
         to: &Recipient,
         from: u64,
         filter: Option<watch::Receiver<KeyFilter>>,
-    ) -> Result<BoxStream<'static, Bytes>, Reason> {
+    ) -> Result<BoxStream<'static, EncodedBatch>, Reason> {
         Ok(reader::batches(self.find(to)?, from, filter))
     }
 }

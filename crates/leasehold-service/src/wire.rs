@@ -237,6 +237,9 @@ pub(crate) struct Batch {
     pub(crate) first: u64,
     /// The events, each after its length in 4 bytes.
     pub(crate) events: Bytes,
+    /// The version of the [filter](filter::KeyFilter) that the leader has applied, if any. It is not encoded with
+    /// the batch.
+    pub(crate) filter_version: Option<u64>,
 }
 
 impl Batch {
@@ -271,7 +274,7 @@ impl Batch {
 
     /// Decodes a message without its prefix.
     pub(crate) fn decode(mut events: Bytes) -> Option<Self> {
-        Some(Self { first: events.try_get_u64().ok()?, events })
+        Some(Self { first: events.try_get_u64().ok()?, events, filter_version: None })
     }
 
     /// Splits off the first of `events`, or returns `None` if no whole event is left. The event is borrowed,
@@ -299,7 +302,7 @@ impl Batch {
             count += 1;
             end = self.events.len() - rest.len();
         }
-        let batch = Self { first: self.first, events: self.events.split_to(end) };
+        let batch = Self { events: self.events.split_to(end), ..*self };
         self.first += count as u64;
         if count > 0 { Some(BatchPart { batch, count }) } else { None }
     }

@@ -44,7 +44,8 @@ struct Shared {
 
 #[derive(Default)]
 struct State {
-    batches: VecDeque<Bytes>,
+    /// The encoded batches, each with the version of its filter.
+    batches: VecDeque<(Bytes, Option<u64>)>,
     /// The parts of the next batch so far.
     parts: Vec<u8>,
     /// The bytes of batches that have arrived.
@@ -119,7 +120,7 @@ impl Receiver {
     /// Takes the next batch from the queue, and wakes the request body if a progress report is due.
     fn poll_batch(&self, cx: &Context<'_>) -> Poll<Option<Batch>> {
         let mut state = lock(&self.shared.state);
-        let Some(batch) = state.batches.pop_front() else {
+        let Some((batch, filter_version)) = state.batches.pop_front() else {
             state.subscriber_waker = Some(cx.waker().clone());
             return if state.has_ended { Poll::Ready(None) } else { Poll::Pending };
         };
@@ -127,7 +128,7 @@ impl Receiver {
         if state.is_report_due() {
             wake(&mut state.body_waker);
         }
-        Poll::Ready(Batch::decode(batch))
+        Poll::Ready(Batch::decode(batch).map(|batch| Batch { filter_version, ..batch }))
     }
 }
 
@@ -206,7 +207,8 @@ impl State {
         };
         // The leader ends its term's events with an empty batch.
         let is_end_of_term = Batch::decode(encoded_batch.clone()).is_none_or(|batch| batch.events.is_empty());
-        self.batches.push_back(encoded_batch);
+        let filter_version = self.confirmed.as_ref().map(|confirmed| *confirmed.borrow());
+        self.batches.push_back((encoded_batch, filter_version));
         wake(&mut self.subscriber_waker);
         if is_end_of_term {
             self.end();

@@ -1,9 +1,15 @@
 //! The keys that the subscribers of one relay want, from which the leader's [filter](KeyFilter) is made.
 //!
 //! A stream begins with the current filter, and sends each change to the leader, which confirms it. A new
-//! subscriber waits for that confirmation, because the leader drops its events until then.
+//! subscriber waits for that confirmation, because the leader drops its events until then. It ignores the
+//! batches that an earlier filter has passed, or it would see some events of that time, and miss others without
+//! a gap.
 
-use crate::{keyed::key_prefix, lock, wire::filter::KeyFilter};
+use crate::{
+    keyed::key_prefix,
+    lock,
+    wire::{Batch, filter::KeyFilter},
+};
 use std::{
     collections::HashMap,
     sync::{Arc, Mutex},
@@ -19,16 +25,24 @@ pub(super) struct Keys {
 
 #[derive(Default)]
 struct State {
-    /// The number of subscribers, for each bit that is set.
-    subscribers: HashMap<usize, usize>,
+    /// The bits that are set, by their index.
+    bits: HashMap<usize, Bit>,
     /// The version of the filter that the leader of the latest stream applies.
     confirmed: Option<watch::Receiver<u64>>,
+}
+
+struct Bit {
+    subscribers: usize,
+    /// The version of the filter that has set it.
+    since: u64,
 }
 
 /// Keeps one subscriber's key in the filter.
 pub(super) struct KeyGuard {
     keys: Arc<Keys>,
-    bit: usize,
+    index: usize,
+    /// The first version of the filter that has the key.
+    since: u64,
 }
 
 /// What a stream to another process needs to keep its leader's filter current.
@@ -45,14 +59,14 @@ impl Keys {
     }
 
     pub(super) fn insert(self: &Arc<Self>, key: &str) -> KeyGuard {
-        let bit = KeyFilter::bit_of(&key_prefix(key));
+        let index = KeyFilter::bit_of(&key_prefix(key));
         let mut state = lock(&self.state);
-        let subscribers = state.subscribers.entry(bit).or_default();
-        *subscribers += 1;
-        if *subscribers == 1 {
-            self.filter.send_modify(|filter| filter.toggle(bit));
-        }
-        KeyGuard { keys: self.clone(), bit }
+        let bit = state.bits.entry(index).or_insert_with(|| {
+            self.filter.send_modify(|filter| filter.toggle(index));
+            Bit { subscribers: 0, since: self.filter.borrow().version }
+        });
+        bit.subscribers += 1;
+        KeyGuard { keys: self.clone(), index, since: bit.since }
     }
 
     /// Returns the filter for a leader in this process, which sees each change at once.
@@ -75,22 +89,26 @@ impl KeyGuard {
     /// Waits until no later event of this key can be filtered out. That is also so once the stream has ended,
     /// because the next one begins with the current filter, at the event at which this one has ended.
     pub(super) async fn wait_until_applied(&self) {
-        let version = self.keys.filter.borrow().version;
         let confirmed = lock(&self.keys.state).confirmed.clone();
         if let Some(mut confirmed) = confirmed {
-            let _ = confirmed.wait_for(|confirmed| *confirmed >= version).await;
+            let _ = confirmed.wait_for(|confirmed| *confirmed >= self.since).await;
         }
+    }
+
+    /// Returns whether the leader has left this key's events in `batch`.
+    pub(super) fn is_applied_to(&self, batch: &Batch) -> bool {
+        batch.filter_version.is_none_or(|version| version >= self.since)
     }
 }
 
 impl Drop for KeyGuard {
     fn drop(&mut self) {
         let mut state = lock(&self.keys.state);
-        let subscribers = state.subscribers.entry(self.bit).or_default();
-        *subscribers -= 1;
-        if *subscribers == 0 {
-            state.subscribers.remove(&self.bit);
-            self.keys.filter.send_modify(|filter| filter.toggle(self.bit));
+        let Some(bit) = state.bits.get_mut(&self.index) else { return };
+        bit.subscribers -= 1;
+        if bit.subscribers == 0 {
+            state.bits.remove(&self.index);
+            self.keys.filter.send_modify(|filter| filter.toggle(self.index));
         }
     }
 }

@@ -327,7 +327,10 @@ impl Link {
         match &self.connection {
             Connection::Local(server, _) => Ok(server
                 .subscribe(&self.to, from, keys.map(Keys::local_filter))?
-                .filter_map(|batch| ready(Batch::decode(batch.slice(unary::PREFIX..))))
+                .filter_map(|batch| {
+                    let decoded = Batch::decode(batch.message.slice(unary::PREFIX..));
+                    ready(decoded.map(|decoded| Batch { filter_version: batch.filter_version, ..decoded }))
+                })
                 .boxed()),
             Connection::Remote(pool) if self.paces_events => {
                 let permit = pool.permit(StreamKind::Subscription).await?;

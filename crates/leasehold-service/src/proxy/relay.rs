@@ -133,13 +133,9 @@ impl Hub {
         let insert_key = |keys: &Option<Arc<Keys>>| Some(keys.as_ref()?.insert(key?));
         let mut slot = lock(if key.is_some() { &self.relay_of_keys } else { &self.relay });
         if let Some(relay) = slot.upgrade() {
+            let key_guard = insert_key(&relay.keys);
             let next = relay.items.end();
-            return Start {
-                next,
-                cursor: relay.items.cursor(next),
-                key_guard: insert_key(&relay.keys),
-                relay,
-            };
+            return Start { next, cursor: relay.items.cursor(next), key_guard, relay };
         }
 
         let keys = key.map(|_| Keys::new());

@@ -88,7 +88,7 @@ pub struct Subscription<T> {
     has_warned: bool,
     /// The prefix of the key's events, if the subscription is to a key. Events of other keys are skipped.
     event_prefix: Option<Vec<u8>>,
-    _key_guard: Option<KeyGuard>,
+    key_guard: Option<KeyGuard>,
     /// `None` unless the subscription is to an entity.
     origin: Option<EntityOrigin>,
     /// The search for the entity after a gap. A gap is the only sign of a move to another group.
@@ -138,7 +138,7 @@ impl<T: DeserializeOwned + Send + 'static> Subscription<T> {
             pending_read: None,
             has_warned: false,
             event_prefix: key.map(key_prefix),
-            _key_guard: key_guard,
+            key_guard,
             origin: None,
             search: None,
             value: PhantomData,
@@ -305,7 +305,9 @@ impl<T: DeserializeOwned + Send + 'static> Subscription<T> {
             *offset = 0;
             if let Some(item) = self.local_items.next() {
                 let (fence, batch) = item?;
-                self.current = CurrentBatch { fence, batch, offset: 0 };
+                if self.key_guard.as_ref().is_none_or(|key_guard| key_guard.is_applied_to(&batch)) {
+                    self.current = CurrentBatch { fence, batch, offset: 0 };
+                }
                 continue;
             }
 

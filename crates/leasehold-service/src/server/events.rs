@@ -4,6 +4,7 @@
 //! taken, and no new batch begins while it is at least [`UNTAKEN_BYTES`] behind. It also sends the changes of its
 //! filter there.
 
+use super::reader::EncodedBatch;
 use crate::{
     unary::PREFIX,
     wire::{
@@ -28,7 +29,7 @@ struct Sender {
     lane: Lane,
     /// The request body, which carries the subscriber's acknowledgements.
     feedback: Streaming<Bytes>,
-    batches: Fuse<BoxStream<'static, Bytes>>,
+    batches: Fuse<BoxStream<'static, EncodedBatch>>,
     /// The filter with which `batches` are read, if the subscriber has one.
     filter: Option<watch::Sender<KeyFilter>>,
     /// The version of the filter, until the subscriber is told that it applies.
@@ -41,9 +42,9 @@ struct Sender {
     taken_bytes: u64,
 }
 
-/// Returns the body of the response. `batches` are encoded as gRPC messages.
+/// Returns the body of the response.
 pub(super) fn serve(
-    batches: BoxStream<'static, Bytes>,
+    batches: BoxStream<'static, EncodedBatch>,
     filter: Option<watch::Sender<KeyFilter>>,
     lane: Lane,
     requests: Incoming,
@@ -74,18 +75,20 @@ impl Sender {
             self.on_message(message);
         }
 
+        // The confirmation goes between two batches, because the unsent one was read with the previous filter.
+        let confirmation = if self.unsent.is_empty() { self.unconfirmed_version.take() } else { None };
         let is_subscriber_keeping_up = self.started_bytes.saturating_sub(self.taken_bytes) < UNTAKEN_BYTES;
         if self.unsent.is_empty()
             && is_subscriber_keeping_up
             && let Poll::Ready(Some(batch)) = self.batches.poll_next_unpin(cx)
         {
             // Strip the gRPC prefix, because the batch is sent in parts within other messages.
-            self.unsent = batch.slice(PREFIX..);
+            self.unsent = batch.message.slice(PREFIX..);
             self.started_bytes += self.unsent.len() as u64;
         }
 
         let mut writer = self.lane.writer(cx);
-        if let Some(version) = self.unconfirmed_version.take() {
+        if let Some(version) = confirmation {
             writer.message.push(tag::FILTER, version, &[]);
         }
         match writer.finish_events(&mut self.unsent).finish() {

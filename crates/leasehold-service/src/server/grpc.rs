@@ -172,7 +172,7 @@ async fn handle_control(
     }
     let request = read(body, MAX_CONTROL_BYTES).await?;
     if method == wire::SUBSCRIBE {
-        let mut batches = server.subscribe(to, wire::decode(&request)?, None)?;
+        let mut batches = server.subscribe(to, wire::decode(&request)?, None)?.map(|batch| batch.message);
         return Ok(response(wire::stream::response(move |cx| batches.poll_next_unpin(cx))));
     }
     // What remains is a probe.

@@ -26,6 +26,13 @@ const REPORTS_PER_BUFFER: usize = 16;
 
 type Events<'a> = vec_deque::Iter<'a, Entry<Bytes>>;
 
+/// A [`Batch`] as a gRPC message.
+pub(crate) struct EncodedBatch {
+    pub(crate) message: Bytes,
+    /// See [`Batch::filter_version`].
+    pub(crate) filter_version: Option<u64>,
+}
+
 /// How far a subscriber has read the events of a term.
 struct Reader {
     cursor: Cursor,
@@ -45,7 +52,7 @@ pub(super) fn batches(
     admission: Arc<Admission>,
     from: u64,
     filter: Option<watch::Receiver<KeyFilter>>,
-) -> BoxStream<'static, Bytes> {
+) -> BoxStream<'static, EncodedBatch> {
     let cursor = admission.events.cursor(from);
     let reader =
         Reader { cursor, admission, next: from, unreported: from, unreported_bytes: 0, has_ended: false };
@@ -55,7 +62,7 @@ pub(super) fn batches(
         }
         let batch = match &mut filter {
             Some(filter) => reader.next_filtered(filter).await,
-            None => reader.next_unfiltered().await,
+            None => EncodedBatch { message: reader.next_unfiltered().await, filter_version: None },
         };
         Some((batch, (reader, filter)))
     });
@@ -84,22 +91,23 @@ impl Reader {
         batch
     }
 
-    async fn next_filtered(&mut self, filter: &mut watch::Receiver<KeyFilter>) -> Bytes {
+    async fn next_filtered(&mut self, filter: &mut watch::Receiver<KeyFilter>) -> EncodedBatch {
         let admission = self.admission.clone();
         let mut changes = filter.clone();
         loop {
             // The filter is read after the wait, so that it is at least as new as the events.
             let read = admission.events.read(self.next, BATCH_BYTES, |first, events| {
                 let filter = filter.borrow().clone();
-                self.select(first, events, &filter)
+                let message = self.select(first, events, &filter)?;
+                Some(EncodedBatch { message, filter_version: Some(filter.version) })
             });
             let batch = tokio::select! {
                 biased;
                 batch = read => batch,
                 // Otherwise a stream that resumes with a new key would bring old events of that key.
                 Ok(()) = changes.changed() => {
-                    filter.mark_unchanged();
-                    self.report_skip()
+                    let filter_version = Some(filter.borrow_and_update().version);
+                    self.report_skip().map(|message| EncodedBatch { message, filter_version })
                 }
             };
             self.cursor.set(self.next);

@@ -70,7 +70,8 @@ pub(crate) mod tag {
     /// From a subscriber: the item's number is the total size in bytes of the batches consumed so far.
     pub(crate) const TAKEN: u8 = 12;
     /// From a subscriber: the bits of its new [filter](crate::wire::filter), with the version as the item's
-    /// number. From the leader, without a body: it applies that version to all later events.
+    /// number. From the leader, without a body: it has applied that version to all batches after this item, and
+    /// to none before it.
     pub(crate) const FILTER: u8 = 13;
 }
 
