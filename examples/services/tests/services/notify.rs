@@ -1,0 +1,218 @@
+//! The example `notify` as real processes, and the page that shows it.
+
+#[path = "notify/drill.rs"]
+mod drill;
+
+use leasehold_testkit::{
+    collector::{Collector, Span},
+    process::{Process, Signal},
+    steps::{PATIENCE, eventually, within},
+};
+use reqwest::{Client, Method, RequestBuilder, Response, StatusCode};
+use serde::Deserialize;
+use std::{path::Path, process::Command, time::Duration};
+
+const PAGE: &str = include_str!("../../../../docs/guide/notify.md");
+const MAIN: &str = include_str!("../../notify/main.rs");
+
+#[derive(Debug, PartialEq, Deserialize)]
+struct Notification {
+    user: String,
+    text: String,
+}
+
+struct Replica {
+    process: Process,
+    url: String,
+    client: Client,
+}
+
+fn client() -> Client {
+    // The idle timeout is below the drill's `LEASEHOLD_STOP_DELAY`, as the manual demands.
+    Client::builder().no_proxy().pool_idle_timeout(Duration::from_secs(1)).build().unwrap()
+}
+
+impl Replica {
+    /// Returns when the replica listens, which can be before it is ready.
+    async fn start(dir: &Path, variables: &[(&str, &str)]) -> Self {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_notify"));
+        command.arg("127.0.0.1:0").env_clear().envs(variables.iter().copied()).current_dir(dir);
+        let mut process = Process::spawn(&mut command).unwrap();
+        let line = process.line("listens on", PATIENCE).await;
+        let url = format!("http://{}", line.trim().rsplit(' ').next().unwrap());
+        Self { process, url, client: client() }
+    }
+
+    fn request(&self, method: Method, path: &str) -> RequestBuilder {
+        self.client.request(method, format!("{}{path}", self.url))
+    }
+
+    async fn get(&self, path: &str) -> Response {
+        within(self.request(Method::GET, path).send()).await.unwrap()
+    }
+
+    async fn send(&self, method: Method, path: &str, body: &str) -> StatusCode {
+        within(self.request(method, path).body(body.to_owned()).send()).await.unwrap().status()
+    }
+
+    async fn until_ready(&self) {
+        eventually("it is ready", async || self.get("/readyz").await.status().is_success()).await;
+    }
+
+    async fn subscribe(&self, user: &str) -> Events {
+        let response = self.get(&format!("/users/{user}/events")).await.error_for_status().unwrap();
+        Events { response, unread: String::new() }
+    }
+
+    async fn stop(&mut self) {
+        self.process.signal(Signal::TERM);
+        assert!(self.process.exit(PATIENCE).await.success(), "{}", self.process.report());
+    }
+}
+
+struct Events {
+    response: Response,
+    unread: String,
+}
+
+impl Events {
+    /// Returns `None` at the end of the stream.
+    async fn next(&mut self) -> Option<Notification> {
+        loop {
+            while let Some(end) = self.unread.find('\n') {
+                let line: String = self.unread.drain(..=end).collect();
+                if let Some(json) = line.strip_prefix("data: ") {
+                    return Some(serde_json::from_str(json).unwrap());
+                }
+            }
+            self.unread.push_str(str::from_utf8(&self.response.chunk().await.ok()??).unwrap());
+        }
+    }
+}
+
+fn notification(user: &str, text: &str) -> Notification {
+    Notification { user: user.into(), text: text.into() }
+}
+
+#[test]
+fn the_page_shows_the_lines_of_the_example_and_its_dependencies() {
+    let blocks = PAGE.split("```rust,ignore\n").skip(1).map(|rest| rest.split("```").next().unwrap());
+    let (of_main, others): (Vec<_>, Vec<_>) = blocks.partition(|block| MAIN.contains(block));
+    assert_eq!(of_main.join("\n"), MAIN.split_once("\n\n").unwrap().1, "the page lacks a part of main.rs");
+    let files = [
+        include_str!("../../notify/storage.rs"),
+        include_str!("../../notify/storage/postgres.rs"),
+        include_str!("../../notify/storage/sqlite.rs"),
+        include_str!("../../notify/tests.rs"),
+        include_str!("../../notify/tests/simulated.rs"),
+    ];
+    for block in others {
+        assert!(files.iter().any(|file| file.contains(block)), "no file has this block:\n{block}");
+    }
+
+    let names = |manifest: &'static str| {
+        let lines = manifest.split_once("[dependencies]\n").unwrap().1.lines();
+        let names = lines.take_while(|line| line.contains('=')).map(|line| line.split(['.', ' ']).next());
+        names.flatten().filter(|name| *name != "leasehold-entity").collect::<Vec<_>>()
+    };
+    assert_eq!(names(PAGE), names(include_str!("../../Cargo.toml")));
+}
+
+#[tokio::test]
+async fn notifications_reach_only_their_user_and_bad_ones_are_refused() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut replica = Replica::start(dir.path(), &[]).await;
+    let post = async |path: &str, text: &str| replica.send(Method::POST, path, text).await;
+    // This need not wait for the first consumers.
+    assert_eq!(post("/users/eve/topics/news", "early").await, 202);
+
+    let layout = leasehold::shards::Layout::new("notify", 16).unwrap();
+    let mut users = (0..).map(|n| format!("user{n}"));
+    let neighbour = users.find(|user| layout.shard_of(user) == layout.shard_of("ada")).unwrap();
+    let mut of_ada = replica.subscribe("ada").await;
+    let mut of_neighbour = replica.subscribe(&neighbour).await;
+
+    assert_eq!(post("/users/ada/topics/news", "a\0b").await, 400);
+    assert_eq!(post("/users/ada/topics/news", &"x".repeat(4097)).await, 400);
+    assert_eq!(post("/users/ada/topics/two%20words", "text").await, 400);
+    assert_eq!(post("/users/a%00/topics/news", "text").await, 400);
+    assert_eq!(post(&format!("/users/{}/topics/news", "a".repeat(201)), "text").await, 400);
+    assert_eq!(replica.send(Method::PUT, "/users/ada/muted", "a\0b").await, 400);
+
+    assert_eq!(replica.send(Method::PUT, "/users/ada/muted", "ads games").await, 200);
+    assert_eq!(post("/users/ada/topics/ads", "muted").await, 202);
+    assert_eq!(post(&format!("/users/{neighbour}/topics/ads"), "one").await, 202);
+    assert_eq!(post("/users/ada/topics/news", "two\nlines").await, 202);
+    assert_eq!(post(&format!("/users/{neighbour}/topics/news"), "three").await, 202);
+    assert_eq!(within(of_ada.next()).await, Some(notification("ada", "two\nlines")));
+    assert_eq!(within(of_neighbour.next()).await, Some(notification(&neighbour, "one")));
+    assert_eq!(within(of_neighbour.next()).await, Some(notification(&neighbour, "three")));
+
+    let inbox = async |user| replica.get(user).await.json::<Vec<Notification>>().await.unwrap();
+    assert_eq!(inbox("/users/ada/inbox").await, [notification("ada", "two\nlines")]);
+    let early = [notification("eve", "early")];
+    eventually("the early one is delivered", async || inbox("/users/eve/inbox").await == early).await;
+    assert_eq!(replica.get("/healthz").await.status(), 200);
+
+    replica.stop().await;
+    assert_eq!(within(of_ada.next()).await, None);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_request_and_a_handoff_are_each_one_trace_and_a_batch_links_to_its_request() {
+    const MUTE: &str = "0af7651916cd43dd8448eb211c80319c";
+    const NOTIFY: &str = "4bf92f3577b34da6a3ce929d0e0e4736";
+    let (dir, collector) = (tempfile::tempdir().unwrap(), Collector::start().unwrap());
+    let url = collector.url();
+    let variables = [
+        ("LEASEHOLD_STORE", "sqlite:leases.db?busy_timeout=30s"),
+        ("OTEL_EXPORTER_OTLP_ENDPOINT", &url),
+        ("OTEL_METRICS_EXPORTER", "none"),
+        // The last flush has only 2 s, so no span that the test needs may depend on it.
+        ("OTEL_BSP_SCHEDULE_DELAY", "20"),
+    ];
+    let mut first = Replica::start(dir.path(), &variables).await;
+    first.until_ready().await;
+    let second = Replica::start(dir.path(), &variables).await;
+    second.until_ready().await;
+
+    // One of the two does not lead this partition.
+    for replica in [&first, &second] {
+        let mute = replica.request(Method::PUT, "/users/ada/muted").body("ads");
+        let mute = mute.header("traceparent", format!("00-{MUTE}-b7ad6b7169203331-01"));
+        assert_eq!(mute.send().await.unwrap().status(), 200);
+    }
+    collector.wait_for("a commit below the request to another process", |spans| {
+        let parent = |span: &&Span| spans.iter().find(|other| other.id == span.parent);
+        named(spans, "commit").filter(|commit| commit.trace == MUTE).any(|commit| {
+            let mut ancestors = std::iter::successors(Some(commit), parent);
+            ancestors.any(|span| span.name == "request" && span.resource != commit.resource)
+        })
+    });
+
+    let subscribers = [first.subscribe("ada").await, second.subscribe("ada").await];
+    let notify = second.request(Method::POST, "/users/ada/topics/news").body("hello");
+    let notify = notify.header("traceparent", format!("00-{NOTIFY}-b7ad6b7169203331-01"));
+    assert_eq!(notify.send().await.unwrap().status(), 202);
+    for mut events in subscribers {
+        assert_eq!(within(events.next()).await, Some(notification("ada", "hello")));
+    }
+    collector.wait_for("a batch that links to the request", |spans| {
+        named(spans, "request").filter(|request| request.trace == NOTIFY).any(|request| {
+            let link = (request.trace.clone(), request.id.clone());
+            named(spans, "feed.batch").any(|batch| batch.links.contains(&link))
+        })
+    });
+
+    first.stop().await;
+    collector.wait_for("a handoff that is one trace over two processes", |spans| {
+        named(spans, "handoff").any(|handoff| {
+            let mut takeovers = named(spans, "handoff.assume");
+            takeovers.any(|span| span.trace == handoff.trace && span.resource != handoff.resource)
+        })
+    });
+}
+
+fn named<'a>(spans: &'a [Span], name: &'a str) -> impl Iterator<Item = &'a Span> {
+    spans.iter().filter(move |span| span.name == name)
+}
