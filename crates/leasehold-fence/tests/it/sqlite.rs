@@ -1,5 +1,6 @@
 //! Writes to a SQLite file of the user's own.
 
+mod consumer;
 mod fenced;
 mod once;
 mod opened;

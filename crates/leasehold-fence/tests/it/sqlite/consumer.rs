@@ -1,0 +1,93 @@
+//! A consumer whose offsets are in the user's SQLite file.
+
+use leasehold::{
+    BoxError, Node,
+    feed::{Consumer, Handler, Record, Source},
+};
+use leasehold_fence::sqlite::{Database, Transaction};
+use leasehold_testkit::steps::until_answer;
+use rusqlite::Connection;
+use tempfile::TempDir;
+
+/// A deferred constraint refuses the number 62, so only the commit fails.
+const TABLES: &str = "
+    PRAGMA journal_mode = WAL;
+    PRAGMA foreign_keys = on;
+    CREATE TABLE known (n INTEGER PRIMARY KEY);
+    WITH RECURSIVE s(n) AS (SELECT 1 UNION ALL SELECT n + 1 FROM s WHERE n < 100)
+      INSERT INTO known SELECT n FROM s WHERE n <> 62;
+    CREATE TABLE copy (n REFERENCES known DEFERRABLE INITIALLY DEFERRED)";
+const SKIP: &str = "UPDATE leasehold_progress SET position = skip_to";
+
+struct Hundred;
+
+impl Source for Hundred {
+    type Value = u32;
+
+    fn name(&self) -> &str {
+        "007"
+    }
+
+    async fn read(&self, after: Option<&str>, limit: usize) -> Result<Vec<Record<u32>>, BoxError> {
+        let last: u32 = after.unwrap_or("0").parse()?;
+        Ok((last + 1..=100).take(limit).map(|n| Record::new(format!("{n:03}"), n)).collect())
+    }
+}
+
+struct Copying;
+
+impl Handler<Transaction, u32> for Copying {
+    async fn write(
+        &self,
+        tx: &mut Transaction,
+        records: &[Record<u32>],
+        (): &mut (),
+    ) -> Result<(), BoxError> {
+        for record in records {
+            tx.execute("INSERT INTO copy VALUES (?1)", [record.value])?;
+        }
+        Ok(())
+    }
+}
+
+async fn until(operator: &Connection, query: &str, wanted: &str) {
+    let ask =
+        async || operator.query_row(query, [], |row| row.get(0)).unwrap_or_else(|error| error.to_string());
+    until_answer(query, wanted, ask).await;
+}
+
+#[tokio::test]
+async fn an_operator_starts_a_feed_and_skips_a_record_whose_commit_is_refused() {
+    let folder = TempDir::new().unwrap();
+    let connect = || Connection::open(folder.path().join("copy.db")).unwrap();
+    let connection = connect();
+    connection.execute_batch(TABLES).unwrap();
+    let database = Database::new(connection);
+    let node = Node::connect("memory:").await.unwrap();
+    let work = move |term| Consumer::new(term, "copy", Hundred, database.clone(), Copying).run();
+    let _election = node.election("copy").lead(work).await.unwrap();
+
+    // The operator's statements block, so they must not keep the consumer's thread.
+    let operator = connect();
+    let execute = async |sql: &'static str| {
+        let connection = connect();
+        tokio::task::spawn_blocking(move || connection.execute(sql, [])).await.unwrap()
+    };
+    let row =
+        "SELECT format('%s %s %s %d', source, position, skip_to, error IS NOT NULL) FROM leasehold_progress";
+    until(&operator, row, "007 ?  1").await;
+    assert!(execute(SKIP).await.is_err(), "a start cannot be skipped");
+
+    execute("UPDATE leasehold_progress SET position = ''").await.unwrap();
+    until(&operator, row, "007 061 062 1").await;
+    let error: String =
+        operator.query_row("SELECT error FROM leasehold_progress", [], |row| row.get(0)).unwrap();
+    assert!(error.contains("FOREIGN KEY") && error.contains("SET position = skip_to"), "{error}");
+
+    execute(SKIP).await.unwrap();
+    until(&operator, row, "007 100  0").await;
+    assert!(execute(SKIP).await.is_err(), "nothing is stalled");
+    let numbers: Vec<_> = (1..=100).filter(|n| *n != 62).map(|n: u32| n.to_string()).collect();
+    until(&operator, "SELECT group_concat(n) FROM (SELECT n FROM copy ORDER BY rowid)", &numbers.join(","))
+        .await;
+}
