@@ -7,7 +7,10 @@ use crate::{
 };
 use leasehold_core::{Fence, Mark, ReplicaId, TraceContext};
 use std::{
-    sync::Arc,
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
     time::{Duration, SystemTime},
 };
 use tokio::time::Instant;
@@ -17,14 +20,17 @@ const STALL_LOG_INTERVAL: Duration = Duration::from_mins(5);
 /// OpenTelemetry's default limit for the links of a span.
 const MAX_LINKS: usize = 128;
 
+static NEXT_ID: AtomicU64 = AtomicU64::new(0);
+
 pub(super) struct Telemetry {
+    id: u64,
     node: Arc<ResourceTelemetry>,
     /// The consumer's name and the lease.
     mark: Mark,
     source: String,
     replica: ReplicaId,
     fence: Fence,
-    /// When the oldest record that waits was produced.
+    /// When the first record of the last read was produced.
     oldest: Option<SystemTime>,
     /// The records that were committed since the last measurement.
     committed: usize,
@@ -35,6 +41,7 @@ pub(super) struct Telemetry {
 impl Telemetry {
     pub(super) fn new(term: &Term, mark: Mark, source: &str) -> Self {
         let mut telemetry = Self {
+            id: NEXT_ID.fetch_add(1, Ordering::Relaxed),
             node: term.claim.resource_telemetry.clone(),
             mark,
             source: source.to_owned(),
@@ -54,9 +61,9 @@ impl Telemetry {
         std::mem::replace(&mut self.oldest, oldest) != oldest
     }
 
+    /// Keeps `oldest` until the next read, or the lag of a backlog would drop to 0 between its batches.
     pub(super) const fn on_committed(&mut self, records: usize) {
         self.committed += records;
-        self.oldest = None;
     }
 
     pub(super) fn on_step(&mut self, machine: &Machine) {
@@ -71,6 +78,7 @@ impl Telemetry {
 
     fn record(&mut self, since_progress: Duration, stall: Option<&'static str>) {
         self.node.record(&Measurement::Feed {
+            id: self.id,
             lease: &self.mark.lease,
             replica: &self.replica,
             consumer: self.mark.resource.as_str(),
@@ -128,6 +136,7 @@ impl Telemetry {
 impl Drop for Telemetry {
     fn drop(&mut self) {
         self.node.record(&Measurement::FeedEnded {
+            id: self.id,
             lease: &self.mark.lease,
             replica: &self.replica,
             consumer: self.mark.resource.as_str(),

@@ -165,7 +165,7 @@ pub enum Measurement<'a> {
         /// It resets to 0 after ten minutes.
         crashes: usize,
         /// Whether this replica cannot use an opened resource, or the database of the group's entities, and so
-        /// avoids leading.
+        /// avoids leading. The source and the handler of a [consumer](crate::feed::Consumer) count as resources.
         lacks_database: bool,
         /// Whether the warm-ups of several shards have recently failed on this replica, or were too slow.
         fails_warm_ups: bool,
@@ -202,7 +202,8 @@ pub enum Measurement<'a> {
         lease: &'a LeaseName,
         /// The replica.
         replica: &'a ReplicaId,
-        /// The name under which the resource was opened.
+        /// The name under which the resource was opened. The [consumer](crate::feed::Consumer) `NAME` has three:
+        /// `NAME` is its database, and the others are `NAME.source` and `NAME.handler`.
         resource: &'a ResourceName,
         /// `false` when the fault begins, and `true` when it ends or the resource is no longer watched.
         is_usable: bool,
@@ -435,6 +436,8 @@ pub enum Measurement<'a> {
     /// wait for long, so add the time since this measurement when you report it.
     #[non_exhaustive]
     Feed {
+        /// Identifies this consumer in its process. A successor with the same names can begin before it ends.
+        id: u64,
         /// The lease of its term.
         lease: &'a LeaseName,
         /// The replica.
@@ -449,12 +452,15 @@ pub enum Measurement<'a> {
         since_progress: Duration,
         /// Why it has failed three times in a row: `record`, `resume`, `gap`, `start`, `source` or `database`.
         stall: Option<&'static str>,
-        /// When the oldest record that it has read, but not committed, was produced.
+        /// When the first record of its last read was produced. That is the oldest one that waits, except
+        /// between a commit and the next read.
         oldest: Option<SystemTime>,
     },
     /// A consumer has ended. Remove its gauges.
     #[non_exhaustive]
     FeedEnded {
+        /// The `id` of its measurements.
+        id: u64,
         /// The lease of its term.
         lease: &'a LeaseName,
         /// The replica.
