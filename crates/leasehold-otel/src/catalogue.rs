@@ -14,6 +14,7 @@ pub(crate) use listeners::Listener;
 
 use crate::{
     backlogs::{self, Backlogs},
+    feeds::Feeds,
     groups::{GroupGauges, Groups},
     positions::Positions,
     schedules::{ScheduleGauges, Schedules},
@@ -86,6 +87,8 @@ pub(crate) struct Catalogue {
     pub(crate) messages: Arc<Backlogs<{ backlogs::MESSAGES.len() }>>,
     pub(crate) tasks: Arc<Backlogs<{ backlogs::TASKS.len() }>>,
     pub(crate) unserved: Arc<Backlogs<{ backlogs::UNSERVED.len() }>>,
+    pub(crate) feed_records: Counter<u64>,
+    pub(crate) feeds: Arc<Feeds>,
     pub(crate) slot_runs: Counter<u64>,
     pub(crate) schedules: Schedules,
     pub(crate) groups: Groups,
@@ -255,7 +258,13 @@ impl Catalogue {
             ),
             messages: Backlogs::register(meter, clock.clone(), backlogs::MESSAGES),
             tasks: Backlogs::register(meter, clock.clone(), backlogs::TASKS),
-            unserved: Backlogs::register(meter, clock, backlogs::UNSERVED),
+            unserved: Backlogs::register(meter, clock.clone(), backlogs::UNSERVED),
+            feed_records: counter(
+                "leasehold.feed.records",
+                "{record}",
+                "Records that consumers have committed.",
+            ),
+            feeds: Feeds::register(meter, clock),
             shared_holds: register_shared_hold_gauge(meter),
             schedules: register_schedule_gauges(meter),
             groups,

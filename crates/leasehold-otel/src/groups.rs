@@ -27,7 +27,7 @@ pub(crate) struct GroupGauges {
     pub(crate) quarantined: bool,
     /// The number of recent consecutive crashes of this replica.
     pub(crate) crashes: usize,
-    /// Whether this replica cannot use its database.
+    /// Whether this replica cannot use its database, another opened resource, or a consumer's source or handler.
     pub(crate) lacks_database: bool,
     /// Whether the user's code that prepares this replica to lead is failing.
     pub(crate) fails_warm_ups: bool,

@@ -55,6 +55,7 @@ mod catalogue;
 mod environment;
 mod error;
 mod exporters;
+mod feeds;
 mod flush;
 mod groups;
 #[cfg(feature = "install")]

@@ -2,13 +2,14 @@
 //! long, and never waits.
 //!
 //! To bound the number of time series, only a limited number of leases get a dedicated label. The others
-//! share one label in counters and histograms, and have no gauges.
+//! share one label in counters and histograms, and have no gauges but those of their consumers.
 //!
 //! A *term* is one unbroken period of leadership, and its *fence* is its fencing token. A *group* is a set of
 //! shards, each of which is a lease.
 
 use crate::{
     catalogue::{Catalogue, Listener, ReloadFailed},
+    feeds::{Owner, Progress},
     groups::{GroupGauges, MAX_PAUSED_SERIES},
     labels::Labels,
     positions::Positions,
@@ -32,6 +33,8 @@ use std::{
 
 /// The number of resources with their own label.
 const MAX_RESOURCE_LABELS: usize = 100;
+/// The number of consumers with their own label.
+const MAX_CONSUMER_LABELS: usize = 100;
 /// The number of consecutive failures from which an entity's retries have the label `streak="long"`. It is
 /// reached after about nine minutes.
 const LONG_STREAK: u64 = 9;
@@ -44,6 +47,7 @@ pub(crate) struct Meter {
     positions: Arc<Positions>,
     lease_labels: Labels,
     resource_labels: Labels,
+    consumer_labels: Labels,
     /// The number of elections and groups that have not warmed up since their start.
     first_warm_ups: AtomicI64,
 }
@@ -57,6 +61,7 @@ impl Meter {
             positions,
             lease_labels: Labels::new("lease", max_lease_labels),
             resource_labels: Labels::new("resource", MAX_RESOURCE_LABELS),
+            consumer_labels: Labels::new("consumer", MAX_CONSUMER_LABELS),
             first_warm_ups: AtomicI64::new(0),
         }
     }
@@ -126,6 +131,7 @@ impl Meter {
         self.update_entity_metrics(measurement);
         self.update_backlog_metrics(measurement);
         self.update_group_metrics(measurement);
+        self.update_feed_metrics(measurement);
     }
 
     /// Records the measurements of leases, of the workers that they elect, and of runtime lag.
@@ -374,6 +380,45 @@ impl Meter {
             }
             Measurement::ShardsEnded { group, replica, .. } => {
                 catalogue.groups.gauges().remove(&(group.clone(), replica.clone()));
+            }
+            _ => {}
+        }
+    }
+
+    /// Records the progress of consumers.
+    fn update_feed_metrics(&self, measurement: &Measurement<'_>) {
+        let catalogue = &self.catalogue;
+        let group_or_lease = |lease| catalogue.groups.group_of(lease).unwrap_or_else(|| lease.clone());
+        match *measurement {
+            Measurement::Feed {
+                id,
+                lease,
+                replica,
+                consumer,
+                source,
+                committed,
+                since_progress,
+                stall,
+                oldest,
+                ..
+            } => {
+                let progress = Progress { idle: since_progress, stall, oldest };
+                let labels = || [self.label(lease), self.consumer_labels.dedicated_or_other(consumer)];
+                let is_new = !catalogue.feeds.update(id, progress);
+                if is_new {
+                    let owner = Owner::new(group_or_lease(lease), replica, consumer);
+                    catalogue.feeds.insert(id, owner, labels(), source, progress);
+                }
+                // Adding 0 creates the series, so that the first commit is an increase.
+                if is_new || committed > 0 {
+                    catalogue.feed_records.add(committed as u64, &labels());
+                }
+            }
+            Measurement::FeedEnded { id, .. } => catalogue.feeds.remove(id),
+            Measurement::ResourceHealth { lease, replica, resource, is_usable, .. } => {
+                // A consumer opens its database under its own name.
+                let owner = Owner::new(group_or_lease(lease), replica, resource.as_str());
+                catalogue.feeds.set_database_health(owner, is_usable);
             }
             _ => {}
         }

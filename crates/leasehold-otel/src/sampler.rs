@@ -1,9 +1,11 @@
 //! A sampler that always keeps the traces of leader changes, however few other traces are sampled.
 
+mod batches;
 mod budgets;
 
+use batches::BatchQuota;
 use budgets::Budgets;
-use leasehold::store::sync::lock;
+use leasehold::store::{BootClock, Clock, sync::lock};
 use opentelemetry::{
     Context, KeyValue, TraceId, Value,
     trace::{Link, SpanContext, SpanKind, TraceContextExt, TraceState},
@@ -33,6 +35,10 @@ pub(crate) const FORCED_ROOT: &str = "leasehold.forced_root";
 /// further spans as if they were roots. This limit prevents a loop that a worker spawns at its start from
 /// being sampled for the whole term.
 ///
+/// It also keeps the span `feed.batch` of a [consumer](leasehold::feed::Consumer) if one of its records is from
+/// a sampled trace, so that you can follow that record. It adds at most 10 such spans a second, or a busy feed
+/// would fill the exporter's queue. The inner sampler decides on their descendants.
+///
 /// Install it on every replica, together with a [`Processor`](crate::Processor).
 /// [`Processor::new`](crate::Processor::new) has an example.
 #[derive(Debug, Clone)]
@@ -40,13 +46,14 @@ pub struct KeepLeaderChanges {
     inner: Box<dyn ShouldSample>,
     /// Limits how many of the user's spans are kept in each trace.
     budgets: Arc<Mutex<Budgets>>,
+    batch_quota: Arc<Mutex<BatchQuota>>,
 }
 
 impl KeepLeaderChanges {
     /// Wraps `others`, which decides on all other spans, such as requests, holds and renewals. It need not be
     /// parent-based.
     pub fn new(others: impl Into<Box<dyn ShouldSample>>) -> Self {
-        Self { inner: others.into(), budgets: Arc::default() }
+        Self { inner: others.into(), budgets: Arc::default(), batch_quota: Arc::default() }
     }
 }
 
@@ -78,6 +85,16 @@ impl ShouldSample for KeepLeaderChanges {
         links: &[Link],
     ) -> SamplingResult {
         let delegate = |parent, trace| self.inner.should_sample(parent, trace, name, kind, attributes, links);
+        if name == "feed.batch" && links.iter().any(|link| link.span_context.is_sampled()) {
+            let mut result = delegate(parent, trace);
+            if result.decision != SamplingDecision::RecordAndSample
+                && lock(&self.batch_quota).try_spend(BootClock.now())
+            {
+                result.decision = SamplingDecision::RecordAndSample;
+            }
+            return result;
+        }
+
         let parent_span = parent.map(TraceContextExt::span);
         let sampled_parent =
             parent_span.as_ref().map(|span| span.span_context()).filter(|span| span.is_sampled());

@@ -6,6 +6,7 @@ mod collectors;
 mod deploy;
 mod ending;
 mod external;
+mod feeds;
 mod log;
 mod metrics;
 mod page;
