@@ -301,6 +301,45 @@ tests:
               runbook_url: docs/runbook.md#leaseholdworkerkeepsfailing
       - { alertname: LeaseholdWorkerKeepsFailing, eval_time: 27m, exp_alerts: [] }
 
+  - name: a stalled partition is named with its cause, and a slow handler or a short stall is not
+    interval: 1m
+    input_series:
+      - { series: 'leasehold_feed_stalled_seconds{job="books",lease="g",replica="a",consumer="ledger",stall="none"}', values: "0x20" }
+      - { series: 'leasehold_feed_stalled_seconds{job="books",lease="g",replica="a",consumer="ledger",source="bad",stall="record"}', values: "10 stale" }
+      - { series: 'leasehold_feed_stalled_seconds{job="books",lease="g",replica="b",consumer="ledger",source="bad",stall="record"}', values: "_ 30+60x4 stale" }
+      - { series: 'leasehold_feed_stalled_seconds{job="books",lease="g",replica="a",consumer="ledger",stall="gap"}', values: "10+60x5 stale" }
+      - { series: 'leasehold_feed_stalled_seconds{job="books",lease="g",replica="a",consumer="ledger",source="brief",stall="source"}', values: "10 70 stale" }
+      - { series: 'leasehold_feed_stalled_seconds{job="books",lease="g",replica="a",consumer="ledger",source="slow",stall="none"}', values: "_ 60+60x9 stale" }
+      - { series: 'leasehold_feed_stalled_seconds{job="books",lease="g",replica="a",consumer="ledger",source="hung",stall="none"}', values: "_ 60+60x19" }
+    promql_expr_test:
+      - expr: count_over_time(ALERTS{source=~"brief|slow"}[20m])
+        eval_time: 20m
+        exp_samples: []
+    alert_rule_test:
+      - { alertname: LeaseholdFeedStalled, eval_time: 1m, exp_alerts: [] }
+      - alertname: LeaseholdFeedStalled
+        eval_time: 3m
+        exp_alerts:
+          - exp_labels: { severity: critical, job: books, lease: g, consumer: ledger, source: "bad", stall: record }
+            exp_annotations:
+              summary: "Consumer ledger is stalled in bad: record"
+              description: "It has committed nothing there for 2m 30s, and later records wait. The log of books and the row of its offset say more."
+              runbook_url: docs/runbook.md#leaseholdfeedstalled
+          - exp_labels: { severity: critical, job: books, lease: g, consumer: ledger, stall: gap }
+            exp_annotations:
+              summary: "Consumer ledger is stalled in further partitions: gap"
+              description: "It has committed nothing there for 3m 10s, and later records wait. The log of books and the row of its offset say more."
+              runbook_url: docs/runbook.md#leaseholdfeedstalled
+      - { alertname: LeaseholdFeedStalled, eval_time: 14m, exp_alerts: [] }
+      - alertname: LeaseholdFeedStalled
+        eval_time: 16m
+        exp_alerts:
+          - exp_labels: { severity: critical, job: books, lease: g, consumer: ledger, source: "hung", stall: none }
+            exp_annotations:
+              summary: "Consumer ledger is stalled in hung: none"
+              description: "It has committed nothing there for 16m 0s, and later records wait. The log of books and the row of its offset say more."
+              runbook_url: docs/runbook.md#leaseholdfeedstalled
+
   - name: a slot was missed, and others were run
     interval: 1m
     input_series:
@@ -595,7 +634,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: warning, job: shop, replica: a, cause: database }
             exp_annotations:
-              summary: "a is unfit because of its database"
+              summary: "a is unfit because of its database, another resource or a consumer"
               description: "It leads only if no other replica can, and its calls may then fail."
               runbook_url: docs/runbook.md#leaseholdreplicaunfit
       - alertname: LeaseholdCertificateExpiring

@@ -102,6 +102,20 @@ groups:
           description: "For 10 minutes, workers of {{ $labels.lease }} have failed again and again. `leasehold status` shows the last error."
           runbook_url: docs/runbook.md#leaseholdworkerkeepsfailing
 
+      - alert: LeaseholdFeedStalled
+        # The gauge is a duration, so this needs no `for`, which would begin anew with each change of `stall`.
+        # Without a cause, nothing has failed: the handler may only be slow. Keep that limit above its longest batch.
+        expr: |
+          max by (namespace, job, lease, consumer, source, stall) (
+            leasehold_feed_stalled_seconds{stall!="none"} > 120 or leasehold_feed_stalled_seconds > 900
+          )
+        labels:
+          severity: critical
+        annotations:
+          summary: 'Consumer {{ $labels.consumer }} is stalled in {{ or $labels.source "further partitions" }}: {{ $labels.stall }}'
+          description: "It has committed nothing there for {{ $value | humanizeDuration }}, and later records wait. The log of {{ $labels.job }} and the row of its offset say more."
+          runbook_url: docs/runbook.md#leaseholdfeedstalled
+
       - alert: LeaseholdMarginLow
         expr: min_over_time(replica:leasehold_trust:ratio[5m]) < 0.33
         labels:
@@ -248,7 +262,9 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.replica }} is unfit because of its {{ $labels.cause }}"
+          summary: >-
+            {{ $labels.replica }} is unfit because of its {{ $labels.cause }}
+            {{- if eq $labels.cause "database" }}, another resource or a consumer{{ end }}
           description: "It leads only if no other replica can, and its calls may then fail."
           runbook_url: docs/runbook.md#leaseholdreplicaunfit
 

@@ -4,7 +4,12 @@ use crate::{
     prometheus::Prometheus,
     stage::{Stage, file},
 };
-use leasehold::{MemoryStore, Node, extension::Instruments};
+use leasehold::{
+    BoxError, MemoryStore, Node,
+    extension::Instruments,
+    feed::{Consumer, Handler, Record, Source},
+};
+use leasehold_fence::sqlite::{Database, Transaction};
 use leasehold_otel::Telemetry;
 use serde_json::Value;
 use std::{sync::Arc, time::Duration};
@@ -51,14 +56,41 @@ fn the_dashboard_names_no_data_source_of_its_own_and_its_panels_do_not_overlap()
     }
 }
 
-/// The example has no locks, service, entities or loads, so their measurements are recorded here, for as long as the test runs.
+/// A feed that stalls at its first record.
+struct BadFeed;
+
+impl Source for BadFeed {
+    type Value = ();
+
+    fn name(&self) -> &'static str {
+        "events"
+    }
+
+    async fn read(&self, _: Option<&str>, limit: usize) -> Result<Vec<Record<()>>, BoxError> {
+        Ok(vec![Record::new(1, ()); limit.min(1)])
+    }
+}
+
+impl Handler<Transaction, ()> for BadFeed {
+    async fn write(&self, _: &mut Transaction, _: &[Record<()>], (): &mut ()) -> Result<(), BoxError> {
+        Err("a bad record".into())
+    }
+}
+
+/// The example has no locks, service, entities, loads, consumers or failing workers, so their measurements are recorded
+/// here, for as long as the test runs.
 async fn calls() -> Telemetry {
     let telemetry = Telemetry::builder("calls").prometheus(([127, 0, 0, 1], 0).into()).start().unwrap();
     let node = telemetry.observe(Node::builder(Arc::new(MemoryStore::default()))).start().await.unwrap();
     let feeds = node.shards("feeds", 1).balance_by_load(true);
-    let feeds = feeds.lead(|_, _| std::future::pending::<()>()).await.unwrap();
+    let database = Database::new(rusqlite::Connection::open_in_memory().unwrap());
+    let feeds = feeds.lead(move |_, term| {
+        Consumer::new(term, "ledger", BadFeed, database.clone(), BadFeed).start_at_oldest().run()
+    });
+    let feeds = feeds.await.unwrap();
+    let failing = node.shards("failing", 1).lead(|_, _| async { Err::<(), _>("planned") }).await.unwrap();
     tokio::spawn(async move {
-        let _feeds = feeds;
+        let _groups = [feeds, failing];
         let (service, lease, took) =
             (Instruments::of(&node), "orders".try_into().unwrap(), Duration::from_millis(100));
         service.calls_waiting(&lease, 1);
