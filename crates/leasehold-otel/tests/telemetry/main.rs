@@ -7,6 +7,7 @@ mod deploy;
 mod ending;
 mod external;
 mod feeds;
+mod globals;
 mod log;
 mod metrics;
 mod page;
