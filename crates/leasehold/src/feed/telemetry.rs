@@ -3,7 +3,12 @@
 use super::{failure::Failure, machine::Machine};
 use crate::{
     Term,
-    observe::{Measurement, resources::ResourceTelemetry, spans::PendingSpan, telemetry},
+    observe::{
+        Measurement,
+        resources::ResourceTelemetry,
+        spans::{PendingSpan, is_unsampled},
+        telemetry,
+    },
 };
 use leasehold_core::{Fence, Mark, ReplicaId, TraceContext};
 use std::{
@@ -17,7 +22,7 @@ use tokio::time::Instant;
 
 /// A stall is logged again this often. Each partition has a line of its own.
 const STALL_LOG_INTERVAL: Duration = Duration::from_mins(5);
-/// OpenTelemetry's default limit for the links of a span.
+/// OpenTelemetry's default limit for the links of a span. Sampled traces come first.
 const MAX_LINKS: usize = 128;
 
 static NEXT_ID: AtomicU64 = AtomicU64::new(0);
@@ -126,7 +131,9 @@ impl Telemetry {
         traces: &mut dyn Iterator<Item = &TraceContext>,
     ) -> PendingSpan {
         let span = self.node.traces.feed_batch(&self.mark, self.fence, &self.source, records, last);
-        for trace in traces.filter(|trace| !trace.is_none()).take(MAX_LINKS) {
+        let mut traces: Vec<_> = traces.filter(|trace| !trace.is_none()).collect();
+        traces.sort_by_key(|trace| is_unsampled(trace));
+        for trace in traces.into_iter().take(MAX_LINKS) {
             self.node.traces.link(&span, trace);
         }
         span

@@ -202,7 +202,7 @@ pub(crate) fn current_span() -> Span {
 }
 
 /// Returns whether the trace flags, the last field of a W3C `traceparent`, say that the trace is not sampled.
-fn is_unsampled(trace: &TraceContext) -> bool {
+pub(crate) fn is_unsampled(trace: &TraceContext) -> bool {
     trace.traceparent().is_some_and(|header| header.ends_with("-00"))
 }
 
