@@ -13,5 +13,6 @@ impl Actor for Book {
 #[tokio::main]
 async fn main() -> Result<(), BoxError> {
     // The test cluster passes this type of replica.
-    start(&leasehold_entity::Replica::in_memory().await?).await.map(drop)
+    let replica = leasehold_entity::Replica::in_memory().await?;
+    start(&replica).await.map(drop)
 }

@@ -79,6 +79,7 @@ async fn replica(cluster: &Cluster, id: &str) -> Replica {
 }
 
 /// Starts two replicas, and stops the first while its tree works on a call.
+#[expect(clippy::disallowed_methods, reason = "the name of the root is the subject")]
 async fn hand_over(lease: &str, serve: impl AsyncFn(&Replica) -> Proxy<Api>) {
     let cluster = Cluster::new();
     let a = replica(&cluster, "a").await;
