@@ -17,7 +17,8 @@ pub trait Handler<Tx: Send, Value: Sync, Work: Default + Send = ()>: Send + Sync
     /// Runs first, without a transaction or a connection. Call actors and other services here.
     ///
     /// Its effects can repeat, even after those of later records, and a replica that was paused can cause them
-    /// beside its successor. So give each an idempotency key, such as the source's name and the record's offset.
+    /// beside its successor. So give each an idempotency key, such as an id that the producer has put into the
+    /// record. The offset of a Redis stream serves only up to its `#`, because the rest can differ between reads.
     fn prepare(&self, records: &[Record<Value>]) -> impl Future<Output = Result<Work, BoxError>> + Send {
         let _ = records;
         async { Ok(Work::default()) }
