@@ -25,8 +25,8 @@ type Answer = (String, u64, u64, String, String, String, Vec<(String, Fields)>);
 /// Each read is one script on one key, and never blocks. So all streams can share one [`Connection`], also to a
 /// Cluster or through Sentinel. Any other connection must [reconnect by itself](super::Database::new).
 ///
-/// The user needs `+eval +evalsha +type +xinfo +xrange`, and read access to the key. Nothing is written to Redis,
-/// so there is no consumer group, and you trim the stream yourself.
+/// The user needs `+eval +evalsha +type +xinfo +xrange`, and the key as `~KEY`, because Redis refuses `EVAL` with
+/// only `%R~KEY`. Nothing is written to Redis, so there is no consumer group, and you trim the stream yourself.
 ///
 /// # Records
 /// A record's time is that in its id, so let Redis make the ids. If an entry has a field `traceparent`, the span
