@@ -2,7 +2,7 @@
 version: 2
 updates:
   - package-ecosystem: cargo
-    directories: ["/", "/xtask/conda"]
+    directories: ["/", "/examples/kafka", "/xtask/conda"]
     schedule:
       interval: monthly
     # A higher requirement can break users, because the API has types of dependencies.

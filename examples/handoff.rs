@@ -6,21 +6,22 @@
 //!
 //! Also needs the feature `sqlite` of `leasehold-fence`, and `rusqlite`.
 
-use leasehold::{BoxError, Node, Term, shutdown};
-use leasehold_fence::sqlite::{Database, Opened};
+use leasehold::{
+    BoxError, Node,
+    feed::{Consumer, Handler, Record, Source},
+    shutdown,
+};
+use leasehold_fence::sqlite::{Database, Transaction};
 use std::time::Duration;
 use tokio::time::sleep;
 
-/// No constraint keeps a record from being entered twice here, so that you can see the fence do it.
-const TABLES: &str = "
-    CREATE TABLE IF NOT EXISTS entry (record TEXT);
-    CREATE TABLE IF NOT EXISTS progress (lease TEXT PRIMARY KEY, next INTEGER NOT NULL)";
-const READ_OFFSET: &str = "SELECT coalesce(max(next), 0) FROM progress WHERE lease = ?1";
+/// No constraint keeps a record from being entered twice here, so that you can see the consumer do it.
+const TABLE: &str = "CREATE TABLE IF NOT EXISTS entry (record TEXT)";
 
 #[tokio::main]
 async fn main() -> Result<(), BoxError> {
     let connection = rusqlite::Connection::open("feed.db")?;
-    connection.execute_batch(TABLES)?;
+    connection.execute_batch(TABLE)?;
     let db = Database::new(connection);
 
     let store = std::env::args().nth(1).unwrap_or_else(|| "sqlite:leases.db".into());
@@ -28,7 +29,11 @@ async fn main() -> Result<(), BoxError> {
     // A node that shuts down hands its leases over to candidates that are ready.
     let stopped = shutdown::on_signal(&node, Duration::from_secs(10));
 
-    let _election = node.election("feed").warm_up(warm_up).lead(move |term| work(term, db.clone())).await?;
+    let election = node
+        .election("feed")
+        .warm_up(warm_up)
+        .lead(move |term| Consumer::new(term, "ledger", Feed, db.clone(), Ledger).start_at_oldest().run());
+    let _election = election.await?;
     println!("{} campaigns", node.replica());
 
     println!("stopped: {:?}", stopped.await?);
@@ -40,40 +45,47 @@ async fn warm_up() {
     println!("warming up");
 }
 
-async fn work(term: Term, db: Database) -> Result<(), BoxError> {
-    let ledger = term.open("ledger", db).await?;
-    // After an error, the last commit may or may not have happened. The stored offset says which.
-    while let Err(error) = copy(&term, &ledger).await {
-        eprintln!("reading the offset again: {error}");
-        tokio::select! {
-            _ = term.quiescing() => break,
-            () = sleep(Duration::from_secs(1)) => {}
+struct Ledger;
+
+/// A batch passes its offsets from `write` to `committed`.
+impl Handler<Transaction, String, Vec<String>> for Ledger {
+    async fn write(
+        &self,
+        tx: &mut Transaction,
+        records: &[Record<String>],
+        offsets: &mut Vec<String>,
+    ) -> Result<(), BoxError> {
+        for record in records {
+            tx.execute("INSERT INTO entry VALUES (?1)", [&record.value])?;
+            offsets.push(record.offset.clone());
         }
+        Ok(())
     }
-    Ok(())
-}
 
-/// Copies records from the stored offset on, until the term is asked to stop.
-async fn copy(term: &Term, ledger: &Opened) -> Result<(), BoxError> {
-    let lease = term.name().as_str();
-    let mut offset: i64 = ledger.begin().await?.query_row(READ_OFFSET, [lease], |row| row.get(0))?;
-    loop {
-        let record = tokio::select! {
-            biased;
-            _ = term.quiescing() => return Ok(()),
-            record = fetch(offset) => record,
-        };
-        let tx = ledger.begin().await?;
-        tx.execute("INSERT INTO entry VALUES (?1)", [record])?;
-        tx.execute("REPLACE INTO progress VALUES (?1, ?2)", (lease, offset + 1))?;
-        tx.commit().await?;
-        println!("under fence token {}: entered offset {offset}", term.fence());
-        offset += 1;
+    async fn committed(&mut self, offsets: Vec<String>) -> Result<(), BoxError> {
+        for offset in offsets {
+            println!("entered offset {offset}");
+        }
+        Ok(())
     }
 }
 
-/// Stands for a feed that can be read from any offset, such as a partition of Kafka.
-async fn fetch(offset: i64) -> String {
-    sleep(Duration::from_millis(500)).await;
-    format!("record {offset}")
+/// Stands for a slow feed that can be read from any offset, such as a partition of Kafka.
+struct Feed;
+
+impl Source for Feed {
+    type Value = String;
+
+    fn name(&self) -> &str {
+        "feed"
+    }
+
+    async fn read(&self, after: Option<&str>, limit: usize) -> Result<Vec<Record<String>>, BoxError> {
+        if limit == 0 {
+            return Ok(Vec::new());
+        }
+        sleep(Duration::from_millis(500)).await;
+        let offset = after.map(str::parse::<u64>).transpose()?.map_or(0, |last| last + 1);
+        Ok(vec![Record::new(offset, format!("record {offset}"))])
+    }
 }

@@ -8,6 +8,8 @@ mod feed_readers;
 mod interrupted;
 #[path = "examples/ledger.rs"]
 mod ledger;
+#[path = "examples/outbox.rs"]
+mod outbox;
 
 use leasehold_testkit::{
     collector::Collector,
@@ -16,7 +18,7 @@ use leasehold_testkit::{
     redis::Redis,
     steps::{PATIENCE, eventually, poll},
 };
-use std::process::Command;
+use std::{path::Path, process::Command};
 use tempfile::{TempDir, tempdir};
 
 /// The default store, but with requests that outwait a process that stalls in the middle of a write.
@@ -294,4 +296,19 @@ fn assert_each_night_is_billed_once(dir: &TempDir) {
     assert_eq!(number("SELECT count(*) FROM leasehold_slot_mark"), nights);
     assert_eq!(number("SELECT count(*) FROM invoice"), nights * 10);
     assert_eq!(number("SELECT count(*) FROM (SELECT DISTINCT night, customer FROM invoice)"), nights * 10);
+}
+
+/// That package is outside of the workspace. It is built without `--locked`, because its lock file also lists our
+/// own crates and their dependencies, which change without it.
+#[test]
+#[ignore = "compiles librdkafka"]
+fn extended_the_source_for_kafka_passes_its_tests_on_a_mock_cluster() {
+    let mut cargo = Command::new(env!("CARGO"));
+    cargo.current_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/kafka"));
+    cargo.args(["test", "--target-dir"]).arg(Path::new(env!("CARGO_TARGET_TMPDIR")).with_file_name("kafka"));
+    // Optimising librdkafka would take most of the time.
+    let output = cargo.envs([("CFLAGS", "-O0"), ("CXXFLAGS", "-O0")]).output().unwrap();
+    let printed = String::from_utf8_lossy(&output.stdout);
+    assert!(output.status.success(), "{printed}{}", String::from_utf8_lossy(&output.stderr));
+    assert!(printed.contains("each_message_is_entered_once"), "{printed}");
 }

@@ -19,7 +19,8 @@ const WRONG: &str = "SELECT count(*) FILTER (WHERE is_wrong) FROM (
         OR cents <> 100 * shard + position % 100 AS is_wrong
       FROM ledger_example.entry WINDOW shard AS (PARTITION BY shard ORDER BY id)
     UNION ALL
-      SELECT next <> (SELECT count(*) FROM ledger_example.entry e WHERE e.shard = p.shard) FROM ledger_example.progress p
+      SELECT p.position <> (SELECT (count(*) - 1)::text FROM ledger_example.entry WHERE 'payments:' || shard = p.source)
+      FROM leasehold.progress p
     ) checks";
 
 /// Most faults then meet a commit that is under way.
