@@ -27,6 +27,7 @@ macro_rules! recipe_text {
 mod batcher_outage;
 mod claims;
 mod device;
+mod feeds;
 mod interrupted;
 mod jobs;
 mod local_data;
@@ -39,4 +40,3 @@ mod seeds;
 mod testing;
 mod transfers;
 mod webhooks;
-mod worker_on_sqlite;

@@ -3,10 +3,10 @@
 mod batcher;
 mod checkpoint;
 mod fan_out;
+mod feeds;
 mod migrations;
 mod saga;
 mod single_flight;
-mod worker;
 
 use leasehold::BoxError;
 use leasehold_test_cluster::{Cluster, TestResource, extension};

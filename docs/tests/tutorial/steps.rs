@@ -18,6 +18,7 @@ const STEP_VARIABLE: &str = "TUTORIAL_STEP";
 #[allow(unreachable_pub, reason = "the reader has it as a library")]
 mod tour {
     include!("../../tutorial/steps/lib.rs");
+    include!("../../tutorial/steps/importer.rs");
 }
 
 #[allow(dead_code, unreachable_pub, reason = "only the page's test runs here")]
@@ -28,15 +29,10 @@ mod seeds {
     include!("../../tutorial/steps/test.rs");
 
     /// The same program and test, after the change that the page suggests.
-    mod with_a_split_commit {
+    mod with_a_name_for_each_replica {
         mod tour {
-            pub use crate::steps::tour::{connect, next_record, read_offset};
-            use leasehold::BoxError;
-            use leasehold_fence::sqlite::Opened;
-            use std::time::Duration;
-            use tokio::time::sleep;
-
-            include!("../../tutorial/steps/split_commit.rs");
+            include!("../../tutorial/steps/lib.rs");
+            include!("../../tutorial/steps/importer_of_replica.rs");
         }
 
         /// Takes the place of the crate, so that the test passes only if a seed fails.
@@ -91,13 +87,13 @@ fn the_page_shows_the_program_of_each_step() {
     let sources = [
         source!("lock"),
         source!("fence"),
-        source!("lib"),
+        concat!(source!("lib"), "\n", source!("importer")),
         source!("election"),
         source!("handoff"),
         source!("shards"),
         source!("tree"),
         test,
-        source!("split_commit"),
+        source!("importer_of_replica"),
     ];
     assert_eq!(super::rust_blocks(PAGE), sources);
 }
@@ -193,8 +189,8 @@ fn check_ledger(folder: &TempDir, feeds: usize) -> Result<(), BoxError> {
     let lists: Vec<String> = query.query_map([], |row| row.get(0))?.collect::<Result<_, _>>()?;
     assert_eq!(lists.len(), feeds);
     for list in lists {
-        let is_in_place = |(offset, record): (usize, &str)| record == format!("record {offset}");
-        assert!(list.split(',').enumerate().all(is_in_place), "{list}");
+        let is_in_place = |(offset, record): (u64, &str)| record == format!("record {offset}");
+        assert!((1..).zip(list.split(',')).all(is_in_place), "{list}");
     }
     Ok(())
 }
@@ -214,7 +210,7 @@ async fn fence() -> Result<(), BoxError> {
 
 async fn election() -> Result<(), BoxError> {
     let folder = TempDir::new()?;
-    let leader = start("election", &folder, "feed: record 0 under token 1").await?;
+    let leader = start("election", &folder, "feed: record 1 under token 1").await?;
     let mut standby = start_standby("election", &folder).await?;
     assert_eq!(times_printed(&standby, "record "), 0);
     leader.kill();
@@ -225,12 +221,12 @@ async fn election() -> Result<(), BoxError> {
 
 async fn handoff() -> Result<(), BoxError> {
     let folder = TempDir::new()?;
-    let mut leader = start("handoff", &folder, "record 0 ").await?;
+    let mut leader = start("handoff", &folder, "record 1 ").await?;
     assert_eq!(times_printed(&leader, "starting cold"), 1);
     let mut standby = start_standby("handoff", &folder).await?;
     press_ctrl_c(&mut leader).await;
-    let next = times_printed(&leader, "record ");
-    let expected = format!(r#"feed: record {next} for ["ada", "bob"] under token 2"#);
+    standby.line(r#"importing for ["ada", "bob"]"#, PATIENCE).await;
+    let expected = format!("feed: record {} under token 2", times_printed(&leader, "record ") + 1);
     assert_eq!(standby.line("record ", PATIENCE).await.trim(), expected);
     assert_eq!(times_printed(&standby, "starting cold"), 0, "{}", standby.report());
     check_ledger(&folder, 1)
@@ -259,8 +255,7 @@ async fn tree() -> Result<(), BoxError> {
     command.env("OTEL_BSP_SCHEDULE_DELAY", "20");
 
     let mut leader = Process::spawn(&mut command)?;
-    leader.line("restarting the importer", PATIENCE).await;
-    leader.line("orders: record 5 under token 1", PATIENCE).await;
+    leader.line("orders: record 1 under token 1", PATIENCE).await;
     let mut standby = Process::spawn(&mut command)?;
     wait_for_candidacy(&standby, "orders", &folder).await?;
     leader.signal(Signal::INT);

@@ -1,23 +1,6 @@
-use leasehold::{BoxError, Node, Term, shutdown};
-use leasehold_fence::sqlite::Database;
+use leasehold::{BoxError, Node, shutdown};
 use std::time::Duration;
-use tour::{commit, connect, next_record, read_offset};
-
-async fn import(term: Term, db: Database) -> Result<(), BoxError> {
-    let feed = term.name().as_str();
-    let ledger = term.open("ledger", db).await?;
-    let mut offset = read_offset(&ledger, feed).await?;
-    loop {
-        let record = tokio::select! {
-            biased;
-            _ = term.quiescing() => return Ok(()),
-            record = next_record(offset) => record,
-        };
-        offset += 1;
-        commit(&ledger, feed, &record, offset).await?;
-        println!("{feed}: {record} under token {}", term.fence());
-    }
-}
+use tour::{connect, importer};
 
 #[tokio::main]
 async fn main() -> Result<(), BoxError> {
@@ -26,7 +9,7 @@ async fn main() -> Result<(), BoxError> {
     let stopped = shutdown::on_signal(&node, Duration::from_secs(20));
     println!("this is process {}", std::process::id());
     // Keep the handle, because dropping it stops the work.
-    let _election = node.election("feed").lead(move |term| import(term, db.clone())).await?;
+    let _election = node.election("feed").lead(move |term| importer(term, db.clone()).run()).await?;
     println!("stopped: {:?}", stopped.await?);
     Ok(())
 }

@@ -1,7 +1,7 @@
 use leasehold::{BoxError, Node, Term, shutdown};
 use leasehold_fence::sqlite::Database;
 use std::time::Duration;
-use tour::{commit, connect, next_record, read_offset};
+use tour::{connect, importer};
 
 async fn load_subscribers() -> Result<Vec<String>, BoxError> {
     println!("loading the subscribers");
@@ -17,19 +17,8 @@ async fn import(term: Term, db: Database) -> Result<(), BoxError> {
             load_subscribers().await?
         }
     };
-    let feed = term.name().as_str();
-    let ledger = term.open("ledger", db).await?;
-    let mut offset = read_offset(&ledger, feed).await?;
-    loop {
-        let record = tokio::select! {
-            biased;
-            _ = term.quiescing() => return Ok(()),
-            record = next_record(offset) => record,
-        };
-        offset += 1;
-        commit(&ledger, feed, &record, offset).await?;
-        println!("{feed}: {record} for {subscribers:?} under token {}", term.fence());
-    }
+    println!("importing for {subscribers:?}");
+    importer(term, db).run().await
 }
 
 #[tokio::main]

@@ -1,33 +1,44 @@
-use leasehold::BoxError;
-use leasehold_fence::sqlite::{Database, Opened};
+use leasehold::feed::{Consumer, Handler, Record, Source};
+use leasehold::{BoxError, Term};
+use leasehold_fence::sqlite::{Database, Transaction};
 use std::time::Duration;
 use tokio::time::sleep;
 
-/// Stands for a broker, which delivers the record at any offset again on request.
-pub async fn next_record(offset: i64) -> String {
-    sleep(Duration::from_secs(1)).await;
-    format!("record {offset}")
-}
-
 pub fn connect(path: &str) -> Result<Database, BoxError> {
     let connection = rusqlite::Connection::open(path)?;
-    connection.execute_batch(
-        "CREATE TABLE IF NOT EXISTS record (feed TEXT, body TEXT);
-         CREATE TABLE IF NOT EXISTS progress (feed TEXT PRIMARY KEY, next INTEGER);",
-    )?;
+    connection.execute_batch("CREATE TABLE IF NOT EXISTS record (feed TEXT, body TEXT)")?;
     Ok(Database::new(connection))
 }
 
-pub async fn read_offset(ledger: &Opened, feed: &str) -> Result<i64, BoxError> {
-    let tx = ledger.begin().await?;
-    let sql = "SELECT coalesce(max(next), 0) FROM progress WHERE feed = ?1";
-    Ok(tx.query_row(sql, [feed], |row| row.get(0))?)
+/// Stands for a slow broker, which delivers the record after any offset on request.
+pub struct Feed(String);
+
+impl Source for Feed {
+    type Value = String;
+
+    fn name(&self) -> &str {
+        &self.0
+    }
+
+    async fn read(&self, after: Option<&str>, limit: usize) -> Result<Vec<Record<String>>, BoxError> {
+        if limit == 0 {
+            return Ok(Vec::new());
+        }
+        sleep(Duration::from_secs(1)).await;
+        let offset = after.map_or(Ok(0), str::parse::<u64>)? + 1;
+        Ok(vec![Record::new(offset, format!("record {offset}"))])
+    }
 }
 
-/// Commits a record together with the offset of the next one.
-pub async fn commit(ledger: &Opened, feed: &str, record: &str, next: i64) -> Result<(), BoxError> {
-    let tx = ledger.begin().await?;
-    tx.execute("INSERT INTO record VALUES (?1, ?2)", (feed, record))?;
-    tx.execute("REPLACE INTO progress VALUES (?1, ?2)", (feed, next))?;
-    Ok(tx.commit().await?)
+pub struct Ledger(Term);
+
+impl Handler<Transaction, String> for Ledger {
+    async fn write(&self, tx: &mut Transaction, batch: &[Record<String>], _: &mut ()) -> Result<(), BoxError> {
+        let feed = self.0.name().as_str();
+        for record in batch {
+            tx.execute("INSERT INTO record VALUES (?1, ?2)", (feed, &record.value))?;
+            println!("{feed}: {} under token {}", record.value, self.0.fence());
+        }
+        Ok(())
+    }
 }

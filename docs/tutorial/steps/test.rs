@@ -11,7 +11,7 @@ fn each_record_is_imported_once_under_faults() {
         let mut query = tx.prepare("SELECT body FROM record ORDER BY rowid")?;
         let records: Vec<String> = query.query_map([], |row| row.get(0))?.collect::<Result<_, _>>()?;
         assert!(records.len() > 50, "the import has stalled");
-        for (offset, record) in records.iter().enumerate() {
+        for (offset, record) in (1..).zip(&records) {
             assert_eq!(*record, format!("record {offset}"), "a record is lost or doubled");
         }
         Ok(())

@@ -1,73 +1,30 @@
-use leasehold::ractor::{Actor, ActorRef, SupervisionEvent};
+use leasehold::ractor::{Actor, ActorRef};
 use leasehold::{BoxError, Election, Node, Term, Tree};
-use leasehold_fence::sqlite::{Database, Opened};
+use leasehold_fence::sqlite::Database;
 use leasehold_otel::Telemetry;
 use std::time::Duration;
-use tour::{commit, connect, next_record, read_offset};
+use tour::{connect, importer};
 
-const FEED: &str = "orders";
-type Context = (Term, Database);
+struct Root;
 
-struct Importer;
-struct Next;
-struct Progress {
-    term: Term,
-    ledger: Opened,
-    offset: i64,
-}
-
-impl Actor for Importer {
-    type Msg = Next;
-    type State = Progress;
-    type Arguments = Context;
-
-    async fn pre_start(&self, myself: ActorRef<Next>, (term, db): Context) -> Result<Progress, BoxError> {
-        let ledger = term.open("ledger", db).await?;
-        let offset = read_offset(&ledger, FEED).await?;
-        myself.cast(Next)?;
-        Ok(Progress { term, ledger, offset })
-    }
-
-    async fn handle(&self, myself: ActorRef<Next>, _: Next, state: &mut Progress) -> Result<(), BoxError> {
-        let record = next_record(state.offset).await;
-        state.offset += 1;
-        commit(&state.ledger, FEED, &record, state.offset).await?;
-        println!("{FEED}: {record} under token {}", state.term.fence());
-        if state.offset % 5 == 0 {
-            return Err("the broker has disconnected".into()); // to show a restart
-        }
-        Ok(myself.cast(Next)?)
-    }
-}
-
-struct Supervisor;
-
-impl Actor for Supervisor {
+impl Actor for Root {
     type Msg = ();
-    type State = Context;
-    type Arguments = Context;
+    type State = ();
+    type Arguments = (Term, Database);
 
-    async fn pre_start(&self, myself: ActorRef<()>, context: Context) -> Result<Context, BoxError> {
-        Actor::spawn_linked(None, Importer, context.clone(), myself.get_cell()).await?;
-        Ok(context)
+    async fn pre_start(&self, myself: ActorRef<()>, (term, db): (Term, Database)) -> Result<(), BoxError> {
+        importer(term, db).spawn_linked(myself.get_cell()).await?;
+        Ok(())
     }
 
-    async fn handle_supervisor_evt(
-        &self,
-        myself: ActorRef<()>,
-        event: SupervisionEvent,
-        context: &mut Context,
-    ) -> Result<(), BoxError> {
-        if let SupervisionEvent::ActorFailed(_, error) = event {
-            println!("restarting the importer: {error}");
-            Actor::spawn_linked(None, Importer, context.clone(), myself.get_cell()).await?;
-        }
+    async fn post_stop(&self, myself: ActorRef<()>, _: &mut ()) -> Result<(), BoxError> {
+        myself.stop_children_and_wait(None, None).await; // lets the importer finish its batch
         Ok(())
     }
 }
 
 async fn elect(node: &Node, db: Database) -> Result<Election, BoxError> {
-    Ok(node.election(FEED).lead_tree(move |term| Tree::new(Supervisor, (term, db.clone()))).await?)
+    Ok(node.election("orders").lead_tree(move |term| Tree::new(Root, (term, db.clone()))).await?)
 }
 
 #[tokio::main]

@@ -1,2 +1,0 @@
-use leasehold::BoxError;
-// The example goes here.
