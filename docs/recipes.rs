@@ -28,6 +28,7 @@ mod batcher_outage;
 mod claims;
 mod device;
 mod feeds;
+mod http_service;
 mod interrupted;
 mod jobs;
 mod local_data;
