@@ -34,7 +34,7 @@ impl StopRequest {
     pub(crate) async fn made(&self) {
         // A closed channel means that the term is gone, which is no request.
         if self.0.clone().wait_for(Option::is_some).await.is_err() {
-            pending().await
+            pending::<()>().await;
         }
     }
 
