@@ -27,6 +27,7 @@ macro_rules! recipe_text {
 mod batcher_outage;
 mod claims;
 mod device;
+mod feeds;
 mod http_service;
 mod interrupted;
 mod jobs;
@@ -40,4 +41,3 @@ mod seeds;
 mod testing;
 mod transfers;
 mod webhooks;
-mod worker_on_sqlite;
