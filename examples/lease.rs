@@ -24,7 +24,7 @@ async fn send_invoices(term: Term) -> Result<usize, Lost> {
     println!("end of the previous term: {}", term.predecessor().end_reason());
     let invoices = [1001, 1002, 1003];
     for invoice in invoices {
-        // A check cannot stop a late write. To write data, open its database with `term.open`, as `handoff.rs` does.
+        // A check cannot stop a late write. To write data, open its database with `term.open`, as `fenced_write.rs` does.
         let permit = term.check()?;
         println!("sending invoice {invoice} under fence token {}", permit.fence());
         tokio::time::sleep(Duration::from_secs(1)).await;

@@ -12,7 +12,6 @@ mod ledger;
 mod outbox;
 
 use leasehold_testkit::{
-    collector::Collector,
     postgres::Postgres,
     process::{Process, Signal},
     redis::Redis,
@@ -97,31 +96,6 @@ async fn a_plain_tree_flushes_and_moves_to_the_other_replica() {
 }
 
 #[tokio::test]
-async fn a_handoff_neither_skips_nor_repeats_an_offset() {
-    let (first, second) = succession("handoff", "entered").await;
-    let offsets = numbers(&(first + &second), "entered");
-    assert_eq!(offsets, (0..).take(offsets.len()).collect::<Vec<u64>>());
-}
-
-#[tokio::test]
-#[ignore = "takes long"]
-async fn a_crash_neither_skips_nor_repeats_a_record() {
-    let dir = tempdir().unwrap();
-    let mut first = start("handoff", &[STORE], &dir);
-    first.line("entered", PATIENCE).await;
-    first.kill();
-    let mut second = start("handoff", &[STORE], &dir);
-    second.line("entered", PATIENCE).await;
-    interrupt(second).await;
-
-    let db = rusqlite::Connection::open(dir.path().join("feed.db")).unwrap();
-    let mut query = db.prepare("SELECT record FROM entry ORDER BY rowid").unwrap();
-    let records: Vec<String> = query.query_map([], |row| row.get(0)).unwrap().map(Result::unwrap).collect();
-    assert!(records.len() >= 2, "{records:?}");
-    assert_eq!(records, Vec::from_iter((0..records.len()).map(|offset| format!("record {offset}"))));
-}
-
-#[tokio::test]
 async fn another_replica_continues_a_schedule_with_a_later_slot() {
     let dir = tempdir().unwrap();
     let mut output = String::new();
@@ -139,21 +113,6 @@ async fn a_late_write_leaves_the_price_of_the_last_holder() {
     finish(start("fenced_write", &[], &dir)).await;
     let db = rusqlite::Connection::open(dir.path().join("prices.db")).unwrap();
     assert_eq!(db.query_row("SELECT cents FROM price", [], |row| row.get(0)), Ok(350));
-}
-
-#[tokio::test]
-async fn a_handoff_is_printed_and_exported_as_one_trace() {
-    let dir = tempdir().unwrap();
-    let printed = finish(start("telemetry", &[], &dir)).await;
-    assert!(printed.contains("b leads") && printed.contains("handoff.commit"), "{printed}");
-
-    let collector = Collector::start().unwrap();
-    finish(start("telemetry", &[&collector.url()], &dir)).await;
-    let spans = collector.spans();
-    let root = spans.iter().find(|span| span.name == "roll out").unwrap();
-    for step in ["handoff.commit", "handoff.assume", "lease.acquire"] {
-        assert!(spans.iter().any(|span| span.name == step && span.trace == root.trace), "{step}: {spans:?}");
-    }
 }
 
 #[tokio::test]
