@@ -176,8 +176,8 @@ impl<S: Storage> Handler<Transaction<S>, Entry, Batch> for Delivery<S> {
     async fn prepare(&self, records: &[Record<Entry>]) -> Result<Batch> {
         let mut batch = Vec::new();
         for Record { offset, value, .. } in records {
-            let field = |name| value.text(name).map(String::from).ok_or(format!("the entry has no {name}"));
-            let [user, topic, text] = ["user", "topic", "text"].map(field);
+            let field = |name| value.text(name).ok_or_else(|| format!("the entry has no {name}"));
+            let [user, topic, text] = ["user", "topic", "text"].map(|name| field(name).map(String::from));
             batch.push(Notification { id: offset.clone(), user: user?, topic: topic?, text: text? });
         }
         Ok(ractor::call!(self.filter, Job::DropMuted, batch)?)
