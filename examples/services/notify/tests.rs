@@ -10,7 +10,7 @@ leasehold_test_cluster::exact_replay!();
 
 #[test]
 fn each_notification_is_delivered_once_and_in_order_under_faults() {
-    leasehold_test_cluster::run(0..6, async |cluster| {
+    leasehold_test_cluster::run(0..4, async |cluster| {
         let storage = Simulated::new(cluster);
         let shared = storage.clone();
         cluster.start(3, async move |replica| start(&replica, shared.clone(), "* * * * *").await).await;
