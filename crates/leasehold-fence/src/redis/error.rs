@@ -150,6 +150,12 @@ pub(super) fn is_connection_dropped(error: &FencedError) -> bool {
     cause.downcast_ref::<RedisError>().is_some_and(RedisError::is_connection_dropped)
 }
 
+/// Returns whether the user may not run a script, or one of its commands.
+pub(super) fn lacks_permission(error: &RedisError) -> bool {
+    let detail = error.detail().unwrap_or_default();
+    error.code() == Some("NOPERM") || DENIED_IN_SCRIPT.iter().any(|text| detail.contains(text))
+}
+
 /// Returns the first word of an error message, which by convention is its code.
 fn error_code(message: &str) -> &str {
     message.split(' ').next().unwrap_or_default()

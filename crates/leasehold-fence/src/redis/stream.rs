@@ -2,8 +2,8 @@
 
 mod offset;
 
-use super::{Connection, script::Lua};
-use ::redis::aio::ConnectionLike;
+use super::{Connection, error::lacks_permission, script::Lua};
+use ::redis::{RedisError, aio::ConnectionLike};
 use leasehold_core::{
     TraceContext,
     feed::{Gap, Record, Source},
@@ -25,8 +25,8 @@ type Answer = (String, u64, u64, String, String, String, Vec<(String, Fields)>);
 /// Each read is one script on one key, and never blocks. So all streams can share one [`Connection`], also to a
 /// Cluster or through Sentinel. Any other connection must [reconnect by itself](super::Database::new).
 ///
-/// The user needs `+eval +evalsha +type +xinfo +xrange`, and read access to the key. Nothing is written to Redis,
-/// so there is no consumer group, and you trim the stream yourself.
+/// The user needs `+eval +evalsha +type +xinfo +xrange ~KEY`. Redis refuses any script on a key with `%R~KEY`
+/// alone. Nothing is written to Redis, so there is no consumer group, and you trim the stream yourself.
 ///
 /// # Records
 /// A record's time is that in its id, so let Redis make the ids. If an entry has a field `traceparent`, the span
@@ -44,7 +44,8 @@ type Answer = (String, u64, u64, String, String, String, Vec<(String, Fields)>);
 /// * a stream that was made anew with the same ids;
 /// * a trim between your choice of a position and the next commit.
 ///
-/// After an `XDEL`, a trim exactly up to the offset may be taken for a gap.
+/// A trim exactly up to the offset is taken for a gap if N is unknown, and may be after an `XDEL` of unread
+/// entries.
 #[derive(Clone)]
 pub struct Stream<C = Connection> {
     connection: C,
@@ -64,8 +65,10 @@ impl<C: ConnectionLike + Clone + Send + Sync + 'static> Stream<C> {
     /// Returns the summary of the stream if it exists, and its entries from `id` on.
     async fn fetch(&self, id: Id, limit: usize) -> Result<(Option<Summary>, Vec<(Id, Entry)>), BoxError> {
         let mut call = READ.begin(&[&self.key], &[] as &[&str])?;
-        call.arg(id.to_string()).arg(limit);
-        let answer = READ.send(&mut self.connection.clone(), call).await?;
+        // Lua would round a larger number.
+        call.arg(id.to_string()).arg(u32::try_from(limit).unwrap_or(u32::MAX));
+        let answer =
+            READ.send(&mut self.connection.clone(), call).await.map_err(|error| self.explain(error))?;
         let (kind, added, length, first, deleted, last, entries): Answer = redis::from_redis_value(answer)?;
         if kind == "none" {
             return Ok((None, Vec::new()));
@@ -84,6 +87,13 @@ impl<C: ConnectionLike + Clone + Send + Sync + 'static> Stream<C> {
         };
         let entries = entries.into_iter().map(|(id, fields)| Ok((parse(&id)?, Entry(fields))));
         Ok((Some(summary), entries.collect::<Result<_, BoxError>>()?))
+    }
+
+    fn explain(&self, error: RedisError) -> BoxError {
+        if !lacks_permission(&error) {
+            return error.into();
+        }
+        format!("{error}; grant the user +eval +evalsha +type +xinfo +xrange ~{}", self.key).into()
     }
 }
 

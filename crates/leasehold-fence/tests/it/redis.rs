@@ -2,6 +2,7 @@
 
 mod contract;
 mod opened;
+mod stream;
 
 use crate::fence;
 use leasehold_core::{FencedError, Mark, Stale};

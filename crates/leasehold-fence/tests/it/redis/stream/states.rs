@@ -1,0 +1,84 @@
+//! What a read makes of each state of a stream.
+
+use super::{KEY, fill, read, stream_at};
+use leasehold_testkit::redis::{Flavour, Redis};
+
+const TRIMMED: &str = "gap: the stream events was trimmed or reset beyond the offset 30-0#3";
+const GONE: &str = "gap: the stream events is gone, and with it the offset 30-0#3";
+const LOST_END: &str = "gap: the stream events has lost its end, as in a failover, or is another stream than that \
+                        of the offset 30-0#3";
+const NONSENSE: &str = "gap: `x` is no offset of the stream events; store an id such as 1767225600000-0";
+const THIRD: Option<&str> = Some("30-0#3");
+const LAST: Option<&str> = Some("50-0#5");
+const REST: &str = "40-0#4 50-0#5";
+
+/// A name, the changes to a stream with the entries 10 to 50, an offset, and what follows it. `ADD` takes the
+/// times of new entries. The other commands get the key as their first argument.
+const STATES: [(&str, &str, Option<&str>, &str); 28] = [
+    ("untouched", "", THIRD, REST),
+    ("a bare id", "", Some("30-0"), "40-0#? 50-0#5"),
+    ("a time", "", Some("35"), "40-0#? 50-0#5"),
+    ("nonsense", "", Some("x"), NONSENSE),
+    ("trimmed up to the offset", "XTRIM MAXLEN 2", THIRD, REST),
+    ("trimmed one further", "XTRIM MAXLEN 1", THIRD, TRIMMED),
+    ("a bare id that is trimmed", "XTRIM MAXLEN 2", Some("30-0"), REST),
+    ("emptied when all is read", "XTRIM MAXLEN 0", LAST, ""),
+    ("emptied early", "XTRIM MAXLEN 0", THIRD, TRIMMED),
+    ("MINID up to the offset", "XTRIM MINID 31", THIRD, REST),
+    ("MINID beyond", "XTRIM MINID 41", THIRD, TRIMMED),
+    ("MAXLEN ~ before", "XTRIM MAXLEN ~ 2", THIRD, REST),
+    ("MAXLEN ~ beyond", "XTRIM MAXLEN ~ 1", THIRD, TRIMMED),
+    ("not yet created", "DEL", None, ""),
+    ("deleted", "DEL", THIRD, GONE),
+    ("deleted, and skipped", "DEL; ADD 60", Some("30-0"), "60-0#1"),
+    ("made anew, shorter", "DEL; ADD 60", THIRD, TRIMMED),
+    ("made anew, longer", "DEL; ADD 60 61 62 63 64", THIRD, TRIMMED),
+    ("made anew with the same ids, which is not noticed", "DEL; ADD 10 20 30 40", THIRD, "40-0#4"),
+    ("lost its end", "DEL; ADD 10 20", THIRD, LOST_END),
+    ("lost its end, and grew", "DEL; ADD 10 20 60 70", THIRD, LOST_END),
+    ("the offset's entry deleted", "XDEL 30-0", THIRD, REST),
+    ("all that was read is deleted", "XDEL 10-0 20-0 30-0", THIRD, REST),
+    ("a later entry deleted, which is not noticed", "XDEL 40-0", THIRD, "50-0#5"),
+    ("a later entry deleted, and trimmed up to the offset", "XDEL 40-0; XTRIM MINID 31", THIRD, TRIMMED),
+    ("all that was read is deleted, and one more", "XDEL 10-0 20-0 30-0 40-0", THIRD, TRIMMED),
+    ("XSETID forward", "XSETID 90-0 ENTRIESADDED 70; ADD 95", LAST, "95-0#71"),
+    ("XSETID forward, emptied", "XSETID 90-0; XTRIM MAXLEN 0", LAST, ""),
+];
+
+async fn assert_each_state_is_recognised(flavour: Flavour) {
+    // An approximate trim removes only whole nodes.
+    let server = Redis::new().flavour(flavour).config("stream-node-max-entries", "2").start().await.unwrap();
+    let stream = stream_at(&server.url());
+    for (name, changes, after, expected) in STATES {
+        server.cli(&["DEL", KEY]);
+        fill(&server, &[10, 20, 30, 40, 50]);
+        for change in changes.split_terminator("; ") {
+            let mut words: Vec<_> = change.split(' ').collect();
+            if words[0] == "ADD" {
+                fill(&server, &words[1..].iter().map(|time| time.parse().unwrap()).collect::<Vec<_>>());
+            } else {
+                words.insert(1, KEY);
+                server.cli(&words);
+            }
+        }
+        assert_eq!(read(&stream, after).await, expected, "{name}");
+    }
+}
+
+#[tokio::test]
+#[ignore = "needs Redis"]
+async fn on_redis_7() {
+    assert_each_state_is_recognised(Flavour::System).await;
+}
+
+#[tokio::test]
+#[ignore = "needs Redis 8"]
+async fn on_redis_8() {
+    assert_each_state_is_recognised(Flavour::Redis82).await;
+}
+
+#[tokio::test]
+#[ignore = "needs Valkey"]
+async fn on_valkey() {
+    assert_each_state_is_recognised(Flavour::Valkey).await;
+}
