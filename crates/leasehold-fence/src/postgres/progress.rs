@@ -29,10 +29,13 @@ pub(crate) fn create_progress_if_allowed(quoted_schema: &str) -> String {
 }
 
 /// Returns a statement that grants the rights of a consumer, if the schema has the table.
+///
+/// Another role's `install` may have added it. That must not break the owner's script, and a consumer names the
+/// right that it lacks.
 pub(super) fn grant(quoted_schema: &str, quoted_role: &str) -> String {
     unless(
         &format!("GRANT SELECT, INSERT, UPDATE ON {quoted_schema}.progress TO {quoted_role};"),
-        "undefined_table",
+        "undefined_table OR insufficient_privilege",
     )
 }
 

@@ -1,6 +1,28 @@
 //! Writes to the user's own database, on real servers.
 
+/// Makes a test for each client of each function.
+macro_rules! on_each_client {
+    ($($case:ident),+ $(,)?) => {$(
+        mod $case {
+            #[tokio::test]
+            #[ignore = "needs PostgreSQL"]
+            async fn on_deadpool() {
+                Box::pin(super::$case(super::Adapter::Tokio)).await;
+            }
+
+            #[cfg(feature = "sqlx")]
+            #[tokio::test]
+            #[ignore = "needs PostgreSQL"]
+            async fn on_sqlx() {
+                Box::pin(super::$case(super::Adapter::Sqlx)).await;
+            }
+        }
+    )+};
+}
+
 mod contract;
+#[cfg(feature = "redis")]
+mod feed;
 mod fenced;
 mod once;
 mod opened;

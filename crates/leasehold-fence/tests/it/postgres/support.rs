@@ -1,11 +1,18 @@
 //! What the tests share.
 
+use deadpool_postgres::{Manager, Object, Pool};
 use leasehold_fence::{
     Fence, FencedError, Mark,
     postgres::{self, Identifier, grants_sql, marks_sql},
 };
 use leasehold_testkit::postgres::{Postgres, PostgresServer};
 pub(crate) use leasehold_testkit::steps::within;
+use std::net::SocketAddr;
+use tokio::{
+    io::copy_bidirectional,
+    net::{TcpListener, TcpStream},
+    sync::watch,
+};
 use tokio_postgres::{Client, NoTls};
 
 pub(crate) async fn server() -> PostgresServer {
@@ -46,6 +53,42 @@ pub(crate) fn url_of(server: &PostgresServer, role: &str) -> String {
 /// The same address, for sessions that give up a wait soon.
 pub(crate) fn impatient(url: &str) -> String {
     format!("{url}&options=-c%20lock_timeout%3D300ms")
+}
+
+pub(crate) fn deadpool(url: &str, size: u8) -> postgres::Database<Object> {
+    let pool = Pool::builder(Manager::new(url.parse().unwrap(), NoTls)).max_size(size.into());
+    let db = postgres::Database::new(pool.build().unwrap(), async |pool| pool.get().await, |c| c);
+    db.discard_with(|connection| drop(Object::take(connection)))
+}
+
+/// Forwards each new connection to the current target, like the address of a managed database.
+pub(crate) struct Endpoint {
+    pub(crate) addr: SocketAddr,
+    target: watch::Sender<SocketAddr>,
+}
+
+impl Endpoint {
+    pub(crate) async fn start(target: SocketAddr) -> Self {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let addr = listener.local_addr().unwrap();
+        let (target, current) = watch::channel(target);
+        tokio::spawn(async move {
+            while let Ok((mut client, _)) = listener.accept().await {
+                let target = *current.borrow();
+                tokio::spawn(async move {
+                    let mut server = TcpStream::connect(target).await?;
+                    client.set_nodelay(true)?;
+                    server.set_nodelay(true)?;
+                    copy_bidirectional(&mut client, &mut server).await
+                });
+            }
+        });
+        Self { addr, target }
+    }
+
+    pub(crate) fn point_at(&self, target: SocketAddr) {
+        self.target.send_replace(target);
+    }
 }
 
 /// The clients that the adapters are for.

@@ -2,7 +2,7 @@
 
 use crate::postgres::{
     fenced::{fence, invoices},
-    support::{ADAPTERS, client, server, url_of, with_roles},
+    support::{ADAPTERS, Adapter, client, server, url_of, with_roles},
 };
 use leasehold_fence::{
     FencedError,
@@ -97,5 +97,53 @@ async fn a_mark_or_floor_that_row_security_hides_is_an_error_once_the_functions_
     for adapter in ADAPTERS {
         let late = adapter.write(&url_of(&server, "app"), &invoices(), fence(6), ready(())).await;
         assert!(late.unwrap_err().to_string().contains("row-level security"));
+    }
+}
+
+#[tokio::test]
+#[ignore = "needs PostgreSQL"]
+async fn only_the_owner_adds_the_table_of_offsets_and_no_other_role_misses_it() {
+    const HAS_TABLE: &str = "SELECT to_regclass('leasehold.progress') IS NOT NULL";
+    const RIGHTS: &str = "SELECT string_agg(privilege_type, ' ' ORDER BY privilege_type)
+        FROM information_schema.table_privileges WHERE table_name = 'progress' AND grantee = 'app'";
+    let server = server().await;
+    let schema = Identifier::new("leasehold").unwrap();
+    let grant = format!("SET ROLE keeper; {}", grants_sql(&schema, "app"));
+    for adapter in ADAPTERS {
+        let install = async |role| match adapter {
+            Adapter::Tokio => {
+                install_marks(&mut client(&url_of(&server, role)).await, &schema).await.unwrap()
+            }
+            #[cfg(feature = "sqlx")]
+            Adapter::Sqlx => super::support::database(&url_of(&server, role)).install().await.unwrap(),
+        };
+        // The first has today's functions, and the second does not.
+        for release in ["b141436", "f1cb9cc"] {
+            with_roles(&server).sql(&format!(
+                "DROP SCHEMA leasehold CASCADE; GRANT CREATE ON DATABASE postgres TO keeper; SET ROLE keeper; {};
+                 RESET ROLE; REVOKE CREATE ON DATABASE postgres FROM keeper; {grant}",
+                stored(release)
+            ));
+            install("app").await;
+            assert_eq!(server.sql(HAS_TABLE), "f");
+            install("keeper").await;
+            assert_eq!(server.sql(HAS_TABLE), "t");
+            server.sql(&grant);
+            assert_eq!(server.sql(RIGHTS), "INSERT SELECT UPDATE");
+            server.sql("INSERT INTO leasehold.progress VALUES ('ledger', 'events', '7')");
+            install("app").await;
+            install("keeper").await;
+            assert_eq!(server.sql("SELECT position FROM leasehold.progress"), "7");
+        }
+
+        // A program with more rights has come first, and owns the table. The owner's scripts must still work.
+        with_roles(&server)
+            .sql("DROP TABLE leasehold.progress; ALTER ROLE other SET default_transaction_read_only = on");
+        server.sql("GRANT CREATE ON SCHEMA leasehold TO other");
+        install("other").await;
+        assert_eq!(server.sql(HAS_TABLE), "f", "a session that cannot write does without it");
+        install("postgres").await;
+        install("keeper").await;
+        server.sql(&format!("{grant}; {}", marks_sql(&schema)));
     }
 }

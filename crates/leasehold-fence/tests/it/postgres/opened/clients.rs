@@ -1,10 +1,10 @@
 //! One interface for both clients.
 
-use crate::postgres::support::Adapter;
-use deadpool_postgres::{Manager, Object, Pool};
+use crate::postgres::support::{Adapter, deadpool};
+use deadpool_postgres::Object;
 use leasehold::{BoxError, FencedError, Term, resource::Resource};
 use leasehold_fence::postgres::{self, Isolation};
-use tokio_postgres::{NoTls, SimpleQueryMessage};
+use tokio_postgres::SimpleQueryMessage;
 
 #[derive(Clone)]
 pub(super) enum Db {
@@ -35,12 +35,6 @@ macro_rules! either {
             Self::Sqlx($inner) => $call$(.map($wrapper::Sqlx))?,
         }
     };
-}
-
-pub(super) fn deadpool(url: &str, size: u8) -> postgres::Database<Object> {
-    let pool = Pool::builder(Manager::new(url.parse().unwrap(), NoTls)).max_size(size.into());
-    let db = postgres::Database::new(pool.build().unwrap(), async |pool| pool.get().await, |c| c);
-    db.discard_with(|connection| drop(Object::take(connection)))
 }
 
 impl Db {

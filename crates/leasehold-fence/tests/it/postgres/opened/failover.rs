@@ -4,29 +4,13 @@ use super::{
     clients::Db,
     stage::{RECORDS, acquire, create_table, url},
 };
-use crate::postgres::support::{Adapter, server, within};
+use crate::postgres::support::{Adapter, Endpoint, server, within};
 use leasehold::Node;
 use leasehold_testkit::{postgres::Postgres, steps::eventually};
-use std::net::SocketAddr;
-use tokio::{
-    io::copy_bidirectional,
-    net::{TcpListener, TcpStream},
-    sync::watch,
-};
 
 const UNCONFIRMED: &str = "FROM pg_stat_activity WHERE wait_event = 'SyncRep' AND usename = 'app'";
 
 on_each_client!(a_commit_that_only_the_primary_has_is_never_read);
-
-/// Forwards each new connection to the current target, like the address of a managed database.
-async fn forward(listener: TcpListener, target: watch::Receiver<SocketAddr>) {
-    while let Ok((mut client, _)) = listener.accept().await {
-        let addr = *target.borrow();
-        tokio::spawn(
-            async move { copy_bidirectional(&mut client, &mut TcpStream::connect(addr).await?).await },
-        );
-    }
-}
 
 async fn a_commit_that_only_the_primary_has_is_never_read(adapter: Adapter) {
     let mut primary = server().await;
@@ -37,10 +21,8 @@ async fn a_commit_that_only_the_primary_has_is_never_read(adapter: Adapter) {
     primary.until("SELECT sync_state FROM pg_stat_replication", "sync").await;
     // Commits wait only once the checkpointer has read the setting.
     primary.sql("CHECKPOINT");
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let db = Db::new(adapter, &url(listener.local_addr().unwrap()), 2);
-    let target = watch::Sender::new(primary.addr());
-    tokio::spawn(forward(listener, target.subscribe()));
+    let endpoint = Endpoint::start(primary.addr()).await;
+    let db = Db::new(adapter, &url(endpoint.addr), 2);
     let node = Node::connect("memory:").await.unwrap();
     let guard = acquire(&node).await;
     let ledger = db.open(guard.term()).await.unwrap();
@@ -61,7 +43,7 @@ async fn a_commit_that_only_the_primary_has_is_never_read(adapter: Adapter) {
 
     primary.kill().await;
     standby.restart().await.unwrap();
-    target.send_replace(standby.addr());
+    endpoint.point_at(standby.addr());
     assert!(db.probe().await.unwrap_err().is_unknown(), "a standby is of no use");
     eventually("a probe that names the standby", async || {
         db.probe().await.unwrap_err().to_string().contains("the server is a standby")

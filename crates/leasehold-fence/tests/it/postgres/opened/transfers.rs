@@ -1,11 +1,8 @@
 //! Holds of several names, on a server whose commits are slow.
 
-use super::{
-    clients::{Db, deadpool},
-    stage::url,
-};
+use super::{clients::Db, stage::url};
 use crate::{
-    postgres::support::{Adapter, server, with_roles},
+    postgres::support::{Adapter, deadpool, server, with_roles},
     transfers::{ACCOUNTS, Balances, Bank, COMMIT_DELAY, START_BALANCE, check},
 };
 use futures_util::future::try_join_all;

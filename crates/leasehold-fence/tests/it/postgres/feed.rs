@@ -1,0 +1,11 @@
+//! Consumers that take Redis streams into PostgreSQL, on deadpool and on sqlx.
+
+mod chaos;
+mod commits;
+mod failover;
+mod health;
+mod ledger;
+mod operating;
+mod scale;
+mod stage;
+mod streams;
