@@ -5,6 +5,7 @@ use crate::{
     launch::{Running, block_on, exits, on, output, succeeds},
     site::SECRET,
 };
+use leasehold_fence::postgres::marks_sql;
 use leasehold_testkit::postgres::{Postgres, PostgresServer};
 
 /// A server with the layout, as an operator makes it first.
@@ -29,6 +30,7 @@ fn an_empty_database_can_be_laid_out() {
         a_verb_that_reads_creates_the_schema_only_if_the_address_asks(&database),
         any_number_of_hosts_may_lay_out_a_database_at_once(&strict),
         the_printed_statements_lay_out_a_database_for_a_role_that_may_nothing_else(&server),
+        a_migration_keeps_offsets_and_adds_their_table(&server),
     ];
 }
 
@@ -93,4 +95,24 @@ fn the_printed_statements_lay_out_a_database_for_a_role_that_may_nothing_else(se
     // It is the layout that `--migrate` makes: done already, so that this role can do it, too.
     let (code, out, err) = work(&["doctor", "--migrate"]);
     assert!(code == 0 && out.contains("layout version"), "{out}{err}");
+}
+
+/// The consumers' program has installed the marks, while its leases were in another store.
+fn a_migration_keeps_offsets_and_adds_their_table(server: &PostgresServer) {
+    let url = format!("{}?schema=feeds", server.url());
+    let marks = marks_sql(&"feeds".try_into().unwrap());
+    let printed = succeeds(&mut on(&url, &["doctor", "--print-sql"]));
+    let migrate = || drop(succeeds(&mut on(&url, &["doctor", "--migrate"])));
+    for lay_out in [&migrate as &dyn Fn(), &|| drop(server.sql(&printed))] {
+        server.sql(&format!("DROP SCHEMA IF EXISTS feeds CASCADE; CREATE SCHEMA feeds; {marks}"));
+        server.sql("INSERT INTO feeds.progress VALUES ('ledger', 'events', '7')");
+        lay_out();
+        assert_eq!(succeeds(&mut on(&url, &["run", "job", "--", "echo", "worked"])), "worked\n");
+        assert_eq!(server.sql("SELECT position FROM feeds.progress"), "7");
+
+        // This is the schema of an earlier release.
+        server.sql("DROP TABLE feeds.progress");
+        lay_out();
+        assert_eq!(server.sql("SELECT count(*) FROM feeds.progress"), "0");
+    }
 }
