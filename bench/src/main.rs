@@ -11,6 +11,7 @@
 //! | `fenced` | a write to a fenced actor, beside a bare ractor call |
 //! | `fences` | a write behind a fence on SQLite, Redis, PostgreSQL and in a service, beside the same write without one |
 //! | `opened` | transactions of 64 shards on an opened PostgreSQL, 1 ms away, beside unfenced ones |
+//! | `feeds` | consumers that take Redis streams into PostgreSQL, beside a loop that commits each record |
 //! | `takeover` | how long nobody leads, beside polling and the elections of etcd |
 //! | `holds` | short and contended holds, and semaphores, beside rslock and advisory locks; `round-trips` does so through a relay |
 //! | `holds/cost` | the client's processor time for a hold, beside rslock, and the memory of a held lease |
@@ -54,6 +55,8 @@ mod cores;
 mod crontab;
 mod crowd;
 mod entities;
+#[cfg(feature = "unreleased")]
+mod feeds;
 mod fenced;
 mod fences;
 mod forgetting;
@@ -157,6 +160,8 @@ fn measure(parts: &[&str]) -> anyhow::Result<Table> {
             "history" => entities::history::run(&mut table)?,
             "bytes" => entities::bytes::run(&mut table)?,
             "check" => check::run(&mut table),
+            #[cfg(feature = "unreleased")]
+            "feeds" => feeds::run(&mut table)?,
             "fenced" => fenced::run(&mut table)?,
             "opened" => fences::opened::run(&mut table)?,
             "fences" => fences::run(&mut table)?,
