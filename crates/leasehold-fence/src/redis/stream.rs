@@ -24,6 +24,7 @@ type Answer = (String, u64, u64, String, String, String, Vec<(String, Fields)>);
 ///
 /// Each read is one script on one key, and never blocks. So all streams can share one [`Connection`], also to a
 /// Cluster or through Sentinel. Any other connection must [reconnect by itself](super::Database::new).
+/// A replica of Redis can be read too, but looks quiet while it is cut off from its primary.
 ///
 /// The user needs `+eval +evalsha +type +xinfo +xrange ~KEY`. Redis refuses any script on a key with `%R~KEY`
 /// alone. Nothing is written to Redis, so there is no consumer group, and you trim the stream yourself.
@@ -42,6 +43,8 @@ type Answer = (String, u64, u64, String, String, String, Vec<(String, Fields)>);
 ///
 /// * an `XDEL` of unread entries in the middle of the stream;
 /// * a stream that was made anew with the same ids;
+/// * a stream that has lost its end or was made anew, while exactly N entries have been removed from it. So
+///   mend such a stall before trims get that far;
 /// * a trim between your choice of a position and the next commit.
 ///
 /// A trim exactly up to the offset is taken for a gap if N is unknown, and may be after an `XDEL` of unread

@@ -33,13 +33,13 @@ async fn every_mistake_in_the_setup_has_a_remedy(adapter: Adapter) {
 async fn a_bad_record_stalls_its_shard_until_it_is_skipped(stage: Stage<'_>) {
     let worker = stage.worker();
     assert_eq!(worker.peek(0).await, None);
-    let _running = stage.start(&worker, 2).await;
-    let gate = worker.ledger.shared.gate.write().await;
+    drop(stage.start(&worker, 1).await);
     stage.streams.add(0..1, 11).await;
     let id = stage.streams.add_bad_record(0);
     stage.streams.add(0..1, 8).await;
-    drop(gate);
+    let _running = stage.start(&worker, 2).await;
     stage.server.until(STALLED, "1").await;
+    assert_eq!(worker.prepared()[0], 20, "the record was in the middle of a batch");
     stage.streams.add(1..2, 3).await;
     stage.server.until("SELECT count(*) FROM entry", "14").await;
 
@@ -63,8 +63,7 @@ async fn a_bad_record_stalls_its_shard_until_it_is_skipped(stage: Stage<'_>) {
 
 async fn a_trim_beyond_the_offset_stalls_until_it_is_accepted(stage: Stage<'_>) {
     let worker = stage.worker();
-    let running = stage.start(&worker, 1).await;
-    drop(running);
+    drop(stage.start(&worker, 1).await);
     stage.streams.add(0..1, 5).await;
     stage.streams.server.cli(&["XTRIM", "events:0", "MAXLEN", "2"]);
     let _running = stage.spawn(&worker, 0).await;

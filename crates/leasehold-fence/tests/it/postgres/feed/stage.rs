@@ -6,7 +6,7 @@ use super::{
 };
 use crate::postgres::support::{Adapter, with_roles, within};
 use futures_util::future::join_all;
-use leasehold::{BoxError, LeaseGuard, Node, Term};
+use leasehold::{BoxError, LeaseGuard, Node};
 use leasehold_testkit::{postgres::PostgresServer, steps::TTL};
 use std::net::SocketAddr;
 use tokio::task::JoinHandle;
@@ -52,7 +52,7 @@ impl<'a> Stage<'a> {
 
     pub(super) async fn spawn(&self, worker: &Worker, shard: u32) -> Running {
         let guard = self.node.lease(format!("ledger/{shard}")).ttl(TTL).acquire().await.unwrap();
-        let term: Term = guard.term().clone();
+        let term = guard.term().clone();
         Running { task: tokio::spawn(worker.clone().consume(shard, term)), _guard: guard }
     }
 

@@ -62,6 +62,7 @@ async fn replicated() -> (Sentinels, Stream) {
         .await;
     let stream = stream_at(&deployment.url());
     assert_eq!(read(&stream, None).await, "10-0#1 20-0#2");
+    assert_eq!(read(&stream_at(&deployment.servers[1].url()), None).await, "10-0#1 20-0#2");
     (deployment, stream)
 }
 

@@ -14,7 +14,7 @@ const REST: &str = "40-0#4 50-0#5";
 
 /// A name, the changes to a stream with the entries 10 to 50, an offset, and what follows it. `ADD` takes the
 /// times of new entries. The other commands get the key as their first argument.
-const STATES: [(&str, &str, Option<&str>, &str); 28] = [
+const STATES: [(&str, &str, Option<&str>, &str); 29] = [
     ("untouched", "", THIRD, REST),
     ("a bare id", "", Some("30-0"), "40-0#? 50-0#5"),
     ("a time", "", Some("35"), "40-0#? 50-0#5"),
@@ -36,6 +36,12 @@ const STATES: [(&str, &str, Option<&str>, &str); 28] = [
     ("made anew with the same ids, which is not noticed", "DEL; ADD 10 20 30 40", THIRD, "40-0#4"),
     ("lost its end", "DEL; ADD 10 20", THIRD, LOST_END),
     ("lost its end, and grew", "DEL; ADD 10 20 60 70", THIRD, LOST_END),
+    (
+        "lost its end, and then three, which is not noticed",
+        "DEL; ADD 10 20 60 70; XTRIM MAXLEN 1",
+        THIRD,
+        "70-0#4",
+    ),
     ("the offset's entry deleted", "XDEL 30-0", THIRD, REST),
     ("all that was read is deleted", "XDEL 10-0 20-0 30-0", THIRD, REST),
     ("a later entry deleted, which is not noticed", "XDEL 40-0", THIRD, "50-0#5"),
