@@ -21,7 +21,7 @@ pub(crate) const HAS_PROGRESS_TABLE: &str =
     "SELECT pg_catalog.to_regclass($1 OPERATOR(pg_catalog.||) '.progress') IS NOT NULL";
 
 const COLUMNS: &str = "position, skip_to, error, failed_on, also_failed_on";
-const HAS_KEY: &str = "consumer OPERATOR(pg_catalog.=) $1 AND source OPERATOR(pg_catalog.=) $2";
+const EQUALS: &str = "OPERATOR(pg_catalog.=)";
 
 /// Returns a statement that creates the table if the session may. A program without a consumer must not need it.
 pub(crate) fn create_progress_if_allowed(quoted_schema: &str) -> String {
@@ -47,7 +47,9 @@ fn unless(statement: &str, conditions: &str) -> String {
 }
 
 pub(crate) fn peek(quoted_schema: &str) -> String {
-    format!("SELECT {COLUMNS} FROM {quoted_schema}.progress WHERE {HAS_KEY}")
+    format!(
+        "SELECT {COLUMNS} FROM {quoted_schema}.progress WHERE consumer {EQUALS} $1 AND source {EQUALS} $2"
+    )
 }
 
 /// Returns a query that finds no row if it has just created it.
@@ -58,25 +60,20 @@ pub(crate) fn load(quoted_schema: &str) -> String {
     )
 }
 
-/// Returns a query that takes [`swap_values`], and returns a row if it has changed one.
-pub(crate) fn swap(quoted_schema: &str) -> String {
+/// Returns a query that returns a row if it has changed one.
+///
+/// Each batch sends it, so its values are literals: sqlx needs a second round trip for an unnamed statement
+/// with parameters.
+pub(crate) fn swap(quoted_schema: &str, key: &Key, from: &str, to: &Row) -> String {
+    let [consumer, source, from, position] =
+        [key.consumer.as_str(), &key.source, from, &to.position].map(quote_literal);
+    let stall = [&to.skip_to, &to.error, &to.failed_on, &to.also_failed_on]
+        .map(|text| text.as_deref().map_or_else(|| "NULL".to_owned(), quote_literal))
+        .join(", ");
     format!(
-        "UPDATE {quoted_schema}.progress SET ({COLUMNS}, written_at) = ($4, $5, $6, $7, $8, pg_catalog.now()) \
-         WHERE {HAS_KEY} AND position OPERATOR(pg_catalog.=) $3 RETURNING 1"
+        "UPDATE {quoted_schema}.progress SET ({COLUMNS}, written_at) = ({position}, {stall}, pg_catalog.now()) \
+         WHERE consumer {EQUALS} {consumer} AND source {EQUALS} {source} AND position {EQUALS} {from} RETURNING 1"
     )
-}
-
-pub(crate) fn swap_values<'a>(key: &'a Key, from: &'a str, to: &'a Row) -> [Option<&'a str>; 8] {
-    [
-        Some(&key.consumer),
-        Some(&key.source),
-        Some(from),
-        Some(&to.position),
-        to.skip_to.as_deref(),
-        to.error.as_deref(),
-        to.failed_on.as_deref(),
-        to.also_failed_on.as_deref(),
-    ]
 }
 
 /// Converts the error of one of these statements. Only a missing table or right is final.
@@ -118,8 +115,8 @@ impl<C: Send + 'static> Destination for Database<C> {
         from: &str,
         to: &Row,
     ) -> Result<bool, FencedError> {
-        let rows = self.query(tx.client(), &swap(&self.schema), &swap_values(key, from, to)).await?;
-        Ok(!rows.is_empty())
+        let rows = tx.client().query_typed(&swap(&self.schema, key, from, to), &[]).await;
+        Ok(!rows.map_err(|error| self.progress_failure(&error))?.is_empty())
     }
 
     async fn commit(tx: Transaction<C>) -> Result<(), FencedError> {
@@ -135,20 +132,15 @@ impl<C: Send + 'static> Destination for Database<C> {
 }
 
 impl<C> Database<C> {
-    async fn query(
-        &self,
-        client: &Client,
-        sql: &str,
-        values: &[Option<&str>],
-    ) -> Result<Vec<tokio_postgres::Row>, FencedError> {
-        let values: Vec<_> = values.iter().map(|value| (value as &(dyn ToSql + Sync), Type::TEXT)).collect();
-        let result = client.query_typed(sql, &values).await;
-        result.map_err(|error| failure(&self.schema, error.code(), &describe_error(&error)))
+    async fn query_row(&self, client: &Client, sql: &str, key: &Key) -> Result<Option<Row>, FencedError> {
+        let values: [(&(dyn ToSql + Sync), Type); 2] =
+            [(&key.consumer, Type::TEXT), (&key.source, Type::TEXT)];
+        let rows = client.query_typed(sql, &values).await.map_err(|error| self.progress_failure(&error))?;
+        rows.first().map(decode).transpose().map_err(FencedError::failed)
     }
 
-    async fn query_row(&self, client: &Client, sql: &str, key: &Key) -> Result<Option<Row>, FencedError> {
-        let rows = self.query(client, sql, &[Some(&key.consumer), Some(&key.source)]).await?;
-        rows.first().map(decode).transpose().map_err(FencedError::failed)
+    fn progress_failure(&self, error: &tokio_postgres::Error) -> FencedError {
+        failure(&self.schema, error.code(), &describe_error(error))
     }
 }
 

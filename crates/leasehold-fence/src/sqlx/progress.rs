@@ -27,9 +27,8 @@ impl Destination for Database {
     }
 
     async fn swap(&self, tx: &mut Transaction, key: &Key, from: &str, to: &Row) -> Result<bool, FencedError> {
-        let rows =
-            self.query(tx, progress::swap(&self.schema), &progress::swap_values(key, from, to)).await?;
-        Ok(!rows.is_empty())
+        let result = tx.execute(AssertSqlSafe(progress::swap(&self.schema, key, from, to))).await;
+        Ok(result.map_err(|error| self.progress_failure(&error))?.rows_affected() > 0)
     }
 
     async fn commit(tx: Transaction) -> Result<(), FencedError> {
@@ -46,26 +45,19 @@ impl Destination for Database {
 }
 
 impl Database {
-    async fn query(
-        &self,
-        connection: &mut PgConnection,
-        sql: String,
-        values: &[Option<&str>],
-    ) -> Result<Vec<PgRow>, FencedError> {
-        let query = values.iter().fold(statement(AssertSqlSafe(sql)), |query, value| query.bind(*value));
-        let result = connection.fetch_all(query).await;
-        result
-            .map_err(|error| progress::failure(&self.schema, code(&error).as_ref(), &describe_error(&error)))
-    }
-
     async fn query_row(
         &self,
         connection: &mut PgConnection,
         sql: String,
         key: &Key,
     ) -> Result<Option<Row>, FencedError> {
-        let rows = self.query(connection, sql, &[Some(&key.consumer), Some(&key.source)]).await?;
+        let query = statement(AssertSqlSafe(sql)).bind(&key.consumer).bind(&key.source);
+        let rows = connection.fetch_all(query).await.map_err(|error| self.progress_failure(&error))?;
         rows.first().map(decode).transpose().map_err(FencedError::failed)
+    }
+
+    fn progress_failure(&self, error: &sqlx::Error) -> FencedError {
+        progress::failure(&self.schema, code(error).as_ref(), &describe_error(error))
     }
 }
 

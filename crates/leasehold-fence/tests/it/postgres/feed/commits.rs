@@ -95,7 +95,6 @@ async fn serialization_failures_only_delay_records(stage: Stage<'_>) {
     stage.assert_copied().await;
     stage.server.until(STALLED, "0").await;
     assert_eq!(stage.server.sql("SELECT DISTINCT isolation FROM entry"), "serializable");
-    eprintln!("MEASURE serializable {:?}", worker.prepared());
 }
 
 /// As if two groups had the same name for their consumers. No fence separates these.

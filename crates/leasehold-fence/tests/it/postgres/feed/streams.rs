@@ -45,9 +45,9 @@ impl Streams {
         pipe.atomic().exec_async(&mut self.admin.clone()).await.unwrap();
     }
 
-    /// Adds a record that the table refuses, and returns its id.
+    /// Adds a record that the table refuses, and returns its id. Its error needs quoting in SQL.
     pub(super) fn add_bad_record(&self, shard: u32) -> String {
-        self.server.cli(&["XADD", &key(shard), "*", "n", "bad"]).text()
+        self.server.cli(&["XADD", &key(shard), "*", "n", r"bad\"]).text()
     }
 
     /// Returns the first number in a line of `INFO`.
