@@ -82,8 +82,9 @@ async fn extended_1024_quiet_shards_share_one_connection_and_ask_no_more_than_st
     let mut session = server.session();
     let mut count = async || {
         let transactions = session.sql("SELECT sum(xact_commit + xact_rollback) FROM pg_stat_database").await;
-        let reads = stage.streams.statistic("cmdstat_evalsha").await;
-        [reads, stage.streams.statistic("total_commands_processed").await, transactions.parse().unwrap()]
+        let [reads, commands] =
+            stage.streams.statistics(["cmdstat_evalsha", "total_commands_processed"]).await;
+        [reads, commands, transactions.parse().unwrap()]
     };
     // Polls slow down after a batch, and the server publishes its statistics up to ten seconds late.
     sleep(RELOAD).await;
@@ -100,7 +101,7 @@ async fn extended_1024_quiet_shards_share_one_connection_and_ask_no_more_than_st
         u64::from(SHARDS) * u64::try_from(elapsed.as_millis() / interval.as_millis() + 2).unwrap()
     };
     assert!((1..=at_most(POLL)).contains(&reads), "{reads}");
-    assert!(commands <= 3 * reads + 100, "{commands} for {reads} reads");
+    assert_eq!(commands, 3 * reads + 1, "the other command is this test's INFO");
     assert!((1..=at_most(RELOAD)).contains(&transactions), "{transactions}");
     assert_eq!(stage.streams.statistic("total_connections_received").await - connections, 1);
 }

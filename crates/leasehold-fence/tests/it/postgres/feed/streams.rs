@@ -50,11 +50,17 @@ impl Streams {
         self.server.cli(&["XADD", &key(shard), "*", "n", r"bad\"]).text()
     }
 
-    /// Returns the first number in a line of `INFO`.
     pub(super) async fn statistic(&self, name: &str) -> u64 {
+        self.statistics([name]).await[0]
+    }
+
+    /// Returns the first number in each of these lines of one `INFO`.
+    pub(super) async fn statistics<const N: usize>(&self, names: [&str; N]) -> [u64; N] {
         let info: String = redis::cmd("INFO").arg("all").query_async(&mut self.admin.clone()).await.unwrap();
-        let line = info.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':')).unwrap();
-        line.split([',', '=']).find_map(|word| word.parse().ok()).unwrap()
+        names.map(|name| {
+            let line = info.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':')).unwrap();
+            line.split([',', '=']).find_map(|word| word.parse().ok()).unwrap()
+        })
     }
 
     /// Waits until each shard has reached the last record that was added before the call.
