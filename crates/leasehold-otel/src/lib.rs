@@ -56,6 +56,7 @@ mod catalogue;
 mod environment;
 mod error;
 mod exporters;
+mod feeds;
 mod flush;
 mod globals;
 mod groups;
