@@ -50,7 +50,8 @@ pub trait Source: Send + Sync + 'static {
     fn name(&self) -> &str;
 
     /// Returns up to `limit` records that follow the offset `after`, or the oldest ones if that is `None`. It
-    /// does not wait for new records. With a `limit` of 0, it only checks that the feed can be reached.
+    /// does not wait for new records. With a `limit` of 0, it is the replica's health check: it returns no
+    /// record, but should fail whenever a read would. Those calls go on for up to an hour after the term.
     ///
     /// `after` is an offset that this source has returned, or any text that an operator has stored.
     ///
@@ -79,7 +80,7 @@ pub trait Source: Send + Sync + 'static {
 #[derive(Debug, Clone)]
 #[non_exhaustive]
 pub struct Record<T> {
-    /// Identifies the record in its partition. Only the source interprets it.
+    /// The position just after this record. Only the source interprets it, and may write it in several ways.
     ///
     /// It has 1 to 1,024 bytes and no NUL, and is not `?`. Any other offset stalls the partition.
     pub offset: String,
@@ -108,7 +109,7 @@ pub struct Gap {
 
 impl Gap {
     /// `message` says what has happened. `skip_to` is the offset that accepts the loss and repeats no record,
-    /// if there is one.
+    /// if there is one. It is ignored unless it is a valid [offset](Record::offset).
     #[must_use]
     pub fn new(message: impl Into<String>, skip_to: Option<String>) -> Self {
         Self { message: message.into(), skip_to }

@@ -69,10 +69,12 @@ pub(crate) trait Probe: Send + Sync {
     }
 }
 
-/// What a monitor watches. This only changes its messages.
-#[derive(Clone, Copy)]
+/// What a monitor watches.
+#[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Subject {
     Resource,
+    /// The sources of a consumer. One of them may be down for all replicas, so the last that has answered is probed.
+    Source,
     /// The handler of a consumer.
     Handler,
 }
@@ -148,7 +150,9 @@ impl Monitors {
     ) -> Option<Arc<Monitor>> {
         let mut tasks = lock(&self.tasks);
         if let Some(monitor) = tasks.get(&mark.resource).and_then(|task| task.monitor.upgrade()) {
-            *lock(&monitor.resource) = resource;
+            if resource.subject() != Subject::Source {
+                *lock(&monitor.resource) = resource;
+            }
             return Some(monitor);
         }
         tasks.retain(|_, task| task.monitor.strong_count() > 0);
@@ -183,6 +187,12 @@ impl Monitor {
     pub(crate) fn on_answer(&self) {
         self.has_answered.store(true, Relaxed);
         *lock(&self.failures) = None;
+    }
+
+    /// Like [`Self::on_answer`], and probes `resource` from now on.
+    pub(crate) fn on_answer_of(&self, resource: Arc<dyn Probe>) {
+        *lock(&self.resource) = resource;
+        self.on_answer();
     }
 
     pub(crate) fn on_own_failure(&self, cause: String) {
@@ -268,7 +278,7 @@ impl Verdict {
     const fn decline_reason(&self) -> Option<&'static str> {
         if self.silent_ticks >= DECLINE_AFTER_TICKS {
             Some(match self.subject {
-                Subject::Resource => "has stopped answering",
+                Subject::Resource | Subject::Source => "has stopped answering",
                 Subject::Handler => "keeps failing",
             })
         } else if self.recovery_ticks > 0 {
@@ -308,7 +318,7 @@ impl Verdict {
         let cause = self.cause.as_deref().unwrap_or("it does not answer");
         let name = &self.mark.resource;
         let (message, why) = match self.subject {
-            Subject::Resource => (
+            Subject::Resource | Subject::Source => (
                 "a resource cannot be reached; this replica leads only if no other can",
                 format!("it cannot reach the resource {name} ({cause})"),
             ),

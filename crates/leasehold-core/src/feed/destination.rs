@@ -16,26 +16,72 @@ pub struct Key {
     pub source: String,
 }
 
-/// What is stored about one partition. All fields but the position describe a stall.
+/// What is stored about one partition.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Row {
     /// The offset of the last committed record, [`OLDEST`] or [`UNDECIDED`].
     pub position: String,
-    /// The position that passes over the obstacle, and repeats no record.
+    /// The position that passes over the obstacle of a stall, and repeats no record.
     pub skip_to: Option<String>,
+    /// The kind of that obstacle.
+    pub cause: Option<String>,
     /// Why the partition is stalled, and what to do.
     pub error: Option<String>,
-    /// The replica that has written the error.
+    /// The last replicas that have met the obstacle, one on each line.
     pub failed_on: Option<String>,
-    /// Another replica that has met the same obstacle before.
-    pub also_failed_on: Option<String>,
+    /// Identifies the batch that has written the row, so that its consumer knows its own commit.
+    pub batch_id: Option<String>,
 }
 
 impl Row {
+    /// The columns, in the order of [`values`](Self::values).
+    pub const COLUMNS: &str = "position, skip_to, cause, error, failed_on, batch_id";
+
     /// Returns a row without a stall.
     #[must_use]
     pub fn at(position: impl Into<String>) -> Self {
-        Self { position: position.into(), skip_to: None, error: None, failed_on: None, also_failed_on: None }
+        Self {
+            position: position.into(),
+            skip_to: None,
+            cause: None,
+            error: None,
+            failed_on: None,
+            batch_id: None,
+        }
+    }
+
+    /// Reads a row, given a function that returns the value of each column by its index.
+    ///
+    /// # Errors
+    /// That of `value`.
+    pub fn decode<E>(value: impl Fn(usize) -> Result<Option<String>, E>) -> Result<Self, E> {
+        Ok(Self {
+            position: value(0)?.unwrap_or_else(|| UNDECIDED.to_owned()),
+            skip_to: value(1)?,
+            cause: value(2)?,
+            error: value(3)?,
+            failed_on: value(4)?,
+            batch_id: value(5)?,
+        })
+    }
+
+    /// Returns the values of the columns.
+    #[must_use]
+    pub fn values(&self) -> [Option<&str>; 6] {
+        [
+            Some(&self.position),
+            self.skip_to.as_deref(),
+            self.cause.as_deref(),
+            self.error.as_deref(),
+            self.failed_on.as_deref(),
+            self.batch_id.as_deref(),
+        ]
+    }
+
+    /// Returns whether several replicas have met the obstacle, which is then the fault of none.
+    #[must_use]
+    pub fn has_failed_on_several(&self) -> bool {
+        self.failed_on.as_ref().is_some_and(|replicas| replicas.lines().count() > 1)
     }
 }
 

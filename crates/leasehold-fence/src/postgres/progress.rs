@@ -20,7 +20,7 @@ pub(super) const TABLE: &str = include_str!("progress.sql");
 pub(crate) const HAS_PROGRESS_TABLE: &str =
     "SELECT pg_catalog.to_regclass($1 OPERATOR(pg_catalog.||) '.progress') IS NOT NULL";
 
-const COLUMNS: &str = "position, skip_to, error, failed_on, also_failed_on";
+const COLUMNS: &str = Row::COLUMNS;
 const EQUALS: &str = "OPERATOR(pg_catalog.=)";
 
 /// Returns a statement that creates the table if the session may. A program without a consumer must not need it.
@@ -53,26 +53,28 @@ pub(crate) fn peek(quoted_schema: &str) -> String {
 }
 
 /// Returns a query that finds no row if it has just created it.
+///
+/// It waits for an operator's open `UPDATE`. Without a timeout, the session of each attempt would go on waiting.
 pub(crate) fn load(quoted_schema: &str) -> String {
     format!(
-        "WITH new AS (INSERT INTO {quoted_schema}.progress (consumer, source) VALUES ($1, $2) ON CONFLICT DO NOTHING) {}",
+        "WITH new AS (INSERT INTO {quoted_schema}.progress (consumer, source) \
+           SELECT $1, $2 FROM pg_catalog.set_config('lock_timeout', '2s', true) ON CONFLICT DO NOTHING) {}",
         peek(quoted_schema)
     )
 }
 
-/// Returns a query that returns a row if it has changed one.
+/// Returns a query whose only value is `true` if it has replaced the row. Otherwise it must be rolled back.
 ///
-/// Each batch sends it, so its values are literals: sqlx needs a second round trip for an unnamed statement
-/// with parameters.
+/// An `UPDATE` would scan this small table, and so make all partitions conflict at `SERIALIZABLE`. Only a row that
+/// existed before has an `xmax`. The values are literals, because each batch sends this, and sqlx needs a second
+/// round trip for an unnamed statement with parameters.
 pub(crate) fn swap(quoted_schema: &str, key: &Key, from: &str, to: &Row) -> String {
-    let [consumer, source, from, position] =
-        [key.consumer.as_str(), &key.source, from, &to.position].map(quote_literal);
-    let stall = [&to.skip_to, &to.error, &to.failed_on, &to.also_failed_on]
-        .map(|text| text.as_deref().map_or_else(|| "NULL".to_owned(), quote_literal))
-        .join(", ");
+    let [consumer, source, from] = [key.consumer.as_str(), &key.source, from].map(quote_literal);
+    let values = to.values().map(|text| text.map_or_else(|| "NULL".to_owned(), quote_literal)).join(", ");
     format!(
-        "UPDATE {quoted_schema}.progress SET ({COLUMNS}, written_at) = ({position}, {stall}, pg_catalog.now()) \
-         WHERE consumer {EQUALS} {consumer} AND source {EQUALS} {source} AND position {EQUALS} {from} RETURNING 1"
+        "INSERT INTO {quoted_schema}.progress AS p (consumer, source) VALUES ({consumer}, {source}) \
+         ON CONFLICT (consumer, source) DO UPDATE SET ({COLUMNS}, written_at) = ({values}, pg_catalog.now()) \
+         WHERE p.position {EQUALS} {from} RETURNING NOT pg_catalog.xideq(p.xmax, '0')"
     )
 }
 
@@ -116,7 +118,8 @@ impl<C: Send + 'static> Destination for Database<C> {
         to: &Row,
     ) -> Result<bool, FencedError> {
         let rows = tx.client().query_typed(&swap(&self.schema, key, from, to), &[]).await;
-        Ok(!rows.map_err(|error| self.progress_failure(&error))?.is_empty())
+        let rows = rows.map_err(|error| self.progress_failure(&error))?;
+        rows.first().map_or(Ok(false), |row| row.try_get(0)).map_err(FencedError::failed)
     }
 
     async fn commit(tx: Transaction<C>) -> Result<(), FencedError> {
@@ -136,20 +139,13 @@ impl<C> Database<C> {
         let values: [(&(dyn ToSql + Sync), Type); 2] =
             [(&key.consumer, Type::TEXT), (&key.source, Type::TEXT)];
         let rows = client.query_typed(sql, &values).await.map_err(|error| self.progress_failure(&error))?;
-        rows.first().map(decode).transpose().map_err(FencedError::failed)
+        rows.first()
+            .map(|row| Row::decode(|index| row.try_get(index)))
+            .transpose()
+            .map_err(FencedError::failed)
     }
 
     fn progress_failure(&self, error: &tokio_postgres::Error) -> FencedError {
         failure(&self.schema, error.code(), &describe_error(error))
     }
-}
-
-fn decode(row: &tokio_postgres::Row) -> Result<Row, tokio_postgres::Error> {
-    Ok(Row {
-        position: row.try_get(0)?,
-        skip_to: row.try_get(1)?,
-        error: row.try_get(2)?,
-        failed_on: row.try_get(3)?,
-        also_failed_on: row.try_get(4)?,
-    })
 }

@@ -7,14 +7,20 @@ use ::redis::{RedisError, aio::ConnectionLike};
 use leasehold_core::{
     TraceContext,
     feed::{Gap, Record, Source},
+    sync::lock,
 };
 use offset::{Id, Offset, Summary};
-use std::{error::Error, fmt, sync::LazyLock};
+use std::{
+    error::Error,
+    fmt,
+    sync::{Arc, LazyLock, Mutex},
+};
 
 type BoxError = Box<dyn Error + Send + Sync>;
 
 /// Takes the id of an offset and a limit. It returns the key's type, the stream's [`Summary`], and the entries
-/// from that id on, including its own. A quiet stream answers without any entry.
+/// from that id on, including its own. A quiet stream answers without any entry. With a limit of
+/// 0 it is a health check, and reads an empty range, so that it fails without the right to read.
 static READ: LazyLock<Lua> = LazyLock::new(|| Lua::from_text(include_str!("stream/read.lua").to_owned()));
 
 type Fields = Vec<(Vec<u8>, Vec<u8>)>;
@@ -36,6 +42,7 @@ type Answer = (String, u64, u64, String, String, String, Vec<(String, Fields)>);
 /// An offset is `ID#N` for the N-th entry that was ever added, or `ID#?` while N is unknown. Redis does not
 /// record trims, and only that number shows whether one has removed unread entries. As a position, you may also
 /// store a bare `ID`, or a time in milliseconds. The consumer goes on after it, and checks for no gap there.
+/// A time that is more than a day ahead is refused.
 ///
 /// # Gaps
 /// A read returns a [`Gap`] if the stream was trimmed past the offset, is gone, or has lost its end, as in a
@@ -43,8 +50,8 @@ type Answer = (String, u64, u64, String, String, String, Vec<(String, Fields)>);
 ///
 /// * an `XDEL` of unread entries in the middle of the stream;
 /// * a stream that was made anew with the same ids;
-/// * a stream that has lost its end or was made anew, while exactly N entries have been removed from it. So
-///   mend such a stall before trims get that far;
+/// * a stream that has lost its end or was made anew, if exactly N entries have been removed from it when
+///   this value first reads it;
 /// * a trim between your choice of a position and the next commit.
 ///
 /// A trim exactly up to the offset is taken for a gap if N is unknown, and may be after an `XDEL` of unread
@@ -53,20 +60,25 @@ type Answer = (String, u64, u64, String, String, String, Vec<(String, Fields)>);
 pub struct Stream<C = Connection> {
     connection: C,
     key: String,
+    /// The last offset at which the stream did not continue, and why.
+    gap: Arc<Mutex<Option<(Offset, &'static str)>>>,
 }
 
-/// The fields of one entry of a [`Stream`].
+/// One entry of a [`Stream`].
 #[derive(Clone, PartialEq, Eq)]
-pub struct Entry(Fields);
+pub struct Entry {
+    id: Id,
+    fields: Fields,
+}
 
 impl<C: ConnectionLike + Clone + Send + Sync + 'static> Stream<C> {
     /// Creates the source. `key` is also the name under which its offset is stored. The stream need not exist yet.
     pub fn new(connection: C, key: impl Into<String>) -> Self {
-        Self { connection, key: key.into() }
+        Self { connection, key: key.into(), gap: Arc::default() }
     }
 
     /// Returns the summary of the stream if it exists, and its entries from `id` on.
-    async fn fetch(&self, id: Id, limit: usize) -> Result<(Option<Summary>, Vec<(Id, Entry)>), BoxError> {
+    async fn fetch(&self, id: Id, limit: usize) -> Result<(Option<Summary>, Vec<Entry>), BoxError> {
         let mut call = READ.begin(&[&self.key], &[] as &[&str])?;
         // Lua would round a larger number.
         call.arg(id.to_string()).arg(u32::try_from(limit).unwrap_or(u32::MAX));
@@ -88,8 +100,26 @@ impl<C: ConnectionLike + Clone + Send + Sync + 'static> Stream<C> {
             last_deleted: parse(&deleted)?,
             last: parse(&last)?,
         };
-        let entries = entries.into_iter().map(|(id, fields)| Ok((parse(&id)?, Entry(fields))));
+        let entries = entries.into_iter().map(|(id, fields)| Ok(Entry { id: parse(&id)?, fields }));
         Ok((Some(summary), entries.collect::<Result<_, BoxError>>()?))
+    }
+
+    /// Like [`Offset::check`], but a gap lasts until the offset's own entry is back. Further trims would otherwise
+    /// make the count fit by chance.
+    fn check(
+        &self,
+        after: Offset,
+        summary: Option<&Summary>,
+        has_own_entry: bool,
+    ) -> Result<Offset, &'static str> {
+        let is_back = has_own_entry || summary.is_some_and(|summary| summary.last == after.id);
+        let mut gap = lock(&self.gap);
+        let result = match *gap {
+            Some((offset, what)) if offset == after && !is_back => Err(what),
+            _ => after.check(summary, has_own_entry),
+        };
+        *gap = result.err().map(|what| (after, what));
+        result
     }
 
     fn explain(&self, error: RedisError) -> BoxError {
@@ -121,13 +151,22 @@ impl<C: ConnectionLike + Clone + Send + Sync + 'static> Source for Stream<C> {
             return Ok(Vec::new());
         }
 
-        let has_own_entry = entries.first().is_some_and(|(id, _)| *id == after.id);
-        let mut offset = after.check(summary.as_ref(), has_own_entry).map_err(|what| {
+        if after.is_far_in_future() && summary.as_ref().is_none_or(|summary| after.id > summary.last) {
+            let message = format!(
+                "the offset {text} of the stream {} is in the future; a time has milliseconds",
+                self.key
+            );
+            return Err(Gap::new(message, None).into());
+        }
+
+        let has_own_entry = entries.first().is_some_and(|entry| entry.id == after.id);
+        let mut offset = self.check(after, summary.as_ref(), has_own_entry).map_err(|what| {
             Gap::new(format!("the stream {} {what} {text}", self.key), Some(after.id.to_string()))
         })?;
         let Some(summary) = summary else { return Ok(Vec::new()) };
         let new_entries = entries.drain(usize::from(has_own_entry)..).take(limit);
-        let records = new_entries.map(|(id, entry)| {
+        let records = new_entries.map(|entry| {
+            let id = entry.id;
             offset = offset.next(id, &summary);
             let trace = entry.text("traceparent").map_or(TraceContext::NONE, TraceContext::parse);
             let mut record = Record::new(offset, entry);
@@ -145,6 +184,13 @@ impl<C: ConnectionLike + Clone + Send + Sync + 'static> Source for Stream<C> {
 }
 
 impl Entry {
+    /// Returns the id that Redis has given the entry, such as `1767225600000-0`. Unlike the record's offset, it is
+    /// the same in each read, so it can be part of an idempotency key.
+    #[must_use]
+    pub fn id(&self) -> String {
+        self.id.to_string()
+    }
+
     /// Returns the value of the first field of this name.
     #[must_use]
     pub fn get(&self, field: &str) -> Option<&[u8]> {
@@ -159,14 +205,15 @@ impl Entry {
 
     /// Returns the names and values of all fields, in their order.
     pub fn fields(&self) -> impl Iterator<Item = (&[u8], &[u8])> {
-        self.0.iter().map(|(name, value)| (name.as_slice(), value.as_slice()))
+        self.fields.iter().map(|(name, value)| (name.as_slice(), value.as_slice()))
     }
 }
 
-/// Makes an entry from names and values, for the tests of a handler.
+/// Makes an entry with the id `0-0` from names and values, for the tests of a handler.
 impl<N: Into<Vec<u8>>, V: Into<Vec<u8>>> FromIterator<(N, V)> for Entry {
     fn from_iter<I: IntoIterator<Item = (N, V)>>(fields: I) -> Self {
-        Self(fields.into_iter().map(|(name, value)| (name.into(), value.into())).collect())
+        let fields = fields.into_iter().map(|(name, value)| (name.into(), value.into())).collect();
+        Self { id: Id::ZERO, fields }
     }
 }
 
@@ -174,7 +221,7 @@ impl<N: Into<Vec<u8>>, V: Into<Vec<u8>>> FromIterator<(N, V)> for Entry {
 impl fmt::Debug for Entry {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let names: Vec<_> = self.fields().map(|(name, _)| String::from_utf8_lossy(name)).collect();
-        f.debug_tuple("Entry").field(&names).finish()
+        f.debug_struct("Entry").field("id", &self.id()).field("fields", &names).finish()
     }
 }
 

@@ -5,16 +5,12 @@ use leasehold_core::{
     FencedError,
     feed::destination::{Destination, Key, Row},
 };
-use rusqlite::{Connection, OptionalExtension};
+use rusqlite::{Connection, OptionalExtension, params_from_iter};
 use tokio::task::spawn_blocking;
 
 const CREATE_ROW: &str =
     "INSERT INTO main.leasehold_progress (consumer, source) VALUES (?1, ?2) ON CONFLICT DO NOTHING";
-const READ: &str = "SELECT position, skip_to, error, failed_on, also_failed_on FROM main.leasehold_progress \
-    WHERE consumer = ?1 AND source = ?2";
-const SWAP: &str = "UPDATE main.leasehold_progress \
-    SET (position, skip_to, error, failed_on, also_failed_on, written_at) = (?4, ?5, ?6, ?7, ?8, CURRENT_TIMESTAMP) \
-    WHERE consumer = ?1 AND source = ?2 AND position = ?3";
+const COLUMNS: &str = Row::COLUMNS;
 
 impl Destination for Database {
     type Transaction = Transaction;
@@ -30,9 +26,12 @@ impl Destination for Database {
     }
 
     async fn swap(&self, tx: &mut Transaction, key: &Key, from: &str, to: &Row) -> Result<bool, FencedError> {
-        let Row { position, skip_to, error, failed_on, also_failed_on } = to;
-        let values = (&key.consumer, &key.source, from, position, skip_to, error, failed_on, also_failed_on);
-        Ok(tx.execute(SWAP, values).map_err(FencedError::unknown)? == 1)
+        let sql = format!(
+            "UPDATE main.leasehold_progress SET ({COLUMNS}, written_at) = (?, ?, ?, ?, ?, ?, CURRENT_TIMESTAMP) \
+             WHERE consumer = ? AND source = ? AND position = ?"
+        );
+        let values = to.values().into_iter().chain([key.consumer.as_str(), &key.source, from].map(Some));
+        Ok(tx.execute(&sql, params_from_iter(values)).map_err(FencedError::unknown)? == 1)
     }
 
     async fn commit(tx: Transaction) -> Result<(), FencedError> {
@@ -48,13 +47,6 @@ impl Destination for Database {
 }
 
 fn read(connection: &Connection, key: &Key) -> rusqlite::Result<Row> {
-    connection.query_row(READ, [&key.consumer, &key.source], |row| {
-        Ok(Row {
-            position: row.get(0)?,
-            skip_to: row.get(1)?,
-            error: row.get(2)?,
-            failed_on: row.get(3)?,
-            also_failed_on: row.get(4)?,
-        })
-    })
+    let sql = format!("SELECT {COLUMNS} FROM main.leasehold_progress WHERE consumer = ?1 AND source = ?2");
+    connection.query_row(&sql, [&key.consumer, &key.source], |row| Row::decode(|index| row.get(index)))
 }

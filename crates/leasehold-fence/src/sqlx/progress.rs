@@ -12,7 +12,7 @@ use leasehold_core::{
     FencedError,
     feed::destination::{Destination, Key, Row, UNDECIDED},
 };
-use sqlx::{AssertSqlSafe, Executor, PgConnection, Row as _, postgres::PgRow};
+use sqlx::{AssertSqlSafe, Executor, PgConnection, Row as _};
 
 impl Destination for Database {
     type Transaction = Transaction;
@@ -27,8 +27,9 @@ impl Destination for Database {
     }
 
     async fn swap(&self, tx: &mut Transaction, key: &Key, from: &str, to: &Row) -> Result<bool, FencedError> {
-        let result = tx.execute(AssertSqlSafe(progress::swap(&self.schema, key, from, to))).await;
-        Ok(result.map_err(|error| self.progress_failure(&error))?.rows_affected() > 0)
+        let rows = tx.fetch_all(AssertSqlSafe(progress::swap(&self.schema, key, from, to))).await;
+        let rows = rows.map_err(|error| self.progress_failure(&error))?;
+        rows.first().map_or(Ok(false), |row| row.try_get(0)).map_err(FencedError::failed)
     }
 
     async fn commit(tx: Transaction) -> Result<(), FencedError> {
@@ -53,20 +54,13 @@ impl Database {
     ) -> Result<Option<Row>, FencedError> {
         let query = statement(AssertSqlSafe(sql)).bind(&key.consumer).bind(&key.source);
         let rows = connection.fetch_all(query).await.map_err(|error| self.progress_failure(&error))?;
-        rows.first().map(decode).transpose().map_err(FencedError::failed)
+        rows.first()
+            .map(|row| Row::decode(|index| row.try_get(index)))
+            .transpose()
+            .map_err(FencedError::failed)
     }
 
     fn progress_failure(&self, error: &sqlx::Error) -> FencedError {
         progress::failure(&self.schema, code(error).as_ref(), &describe_error(error))
     }
-}
-
-fn decode(row: &PgRow) -> sqlx::Result<Row> {
-    Ok(Row {
-        position: row.try_get(0)?,
-        skip_to: row.try_get(1)?,
-        error: row.try_get(2)?,
-        failed_on: row.try_get(3)?,
-        also_failed_on: row.try_get(4)?,
-    })
 }

@@ -9,6 +9,9 @@ use crate::{BoxError, Term};
 use leasehold_core::feed::{Destination, Source};
 use ractor::{ActorCell, SpawnErr};
 use std::{fmt, marker::PhantomData, time::Duration};
+use tokio::{task::yield_now, time::timeout};
+
+const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Reads one partition of a feed, and commits each batch together with its offset.
 ///
@@ -35,13 +38,16 @@ use std::{fmt, marker::PhantomData, time::Duration};
 /// use the database or read the source. The same applies if a partition stalls in its handler, and no other
 /// partition of this consumer commits on the replica meanwhile.
 ///
-/// If the record fails on the next replica too, it counts as bad, and the first replica is fit again. So a bad
-/// record on an otherwise quiet replica moves that replica's work once. If the record succeeds there, the first
-/// replica gets no work that another can take for an hour. If its handler had worked before, it is tried again
-/// after ten minutes. A restart ends both.
+/// If the record succeeds on the next replica, the first gets no work that another can take for an hour. If its
+/// handler had worked before, it is first tried once more after two minutes. A restart ends both.
 ///
-/// A handler that hangs is noticed after four timeouts. Sources are watched by the consumer's name, so a
-/// replica that can read only some of its partitions stays fit.
+/// If the record fails there too, it counts as bad, although a third replica might commit it. Both replicas are
+/// then fit, and stay so until their next commit, or for ten minutes. So a bad record, or a fault of all
+/// handlers, can move the work of a replica once, if the next one has been idle. The column `failed_on` names
+/// the replicas, and `leasehold handoff` lets another try.
+///
+/// A handler that hangs is noticed after four timeouts. A replica that can read only some partitions of a
+/// consumer stays fit. Each name of a consumer counts as three of the 64 resources that a replica watches.
 #[must_use = "a consumer does nothing until you call `run` or `spawn_linked`"]
 pub struct Consumer<D, S, H, Work = ()> {
     term: Term,
@@ -106,6 +112,9 @@ where
     }
 
     /// Consumes until the term is [asked to stop](Term::quiescing). It then finishes its batch, and returns.
+    /// From then on, that request cannot be withdrawn, so other work of the term stops too.
+    ///
+    /// It sends [heartbeats](Term::heartbeat), except during a batch and while it waits for the database.
     ///
     /// # Errors
     /// * A name or a setting is out of its range.
@@ -137,21 +146,30 @@ where
 }
 
 async fn run(term: Term, mut steps: Box<dyn Steps>) -> Result<(), BoxError> {
-    while steps.has_doubt() || !term.is_quiescing() {
+    while steps.has_doubt() || !term.work.quiesce.accept() {
         let pause = steps.take().await?;
-        if steps.is_progressing() {
-            term.heartbeat();
-        }
-        if pause.is_zero() {
-            // The source and the database may always be ready.
-            tokio::task::yield_now().await;
-        } else {
-            let _ = tokio::time::timeout(pause, term.quiescing()).await;
-        }
+        wait(&term, pause).await;
     }
     // The work of a guard is also asked to stop when its lease is lost.
     term.check()?;
     Ok(())
+}
+
+/// Pauses, unless the term is asked to stop. A stall is no silence: a new term would meet the same obstacle.
+async fn wait(term: &Term, mut pause: Duration) {
+    term.heartbeat();
+    if pause.is_zero() {
+        // The source and the database may always be ready.
+        return yield_now().await;
+    }
+    while !pause.is_zero() {
+        let part = pause.min(HEARTBEAT_INTERVAL);
+        if timeout(part, term.quiescing()).await.is_ok() {
+            return;
+        }
+        term.heartbeat();
+        pause -= part;
+    }
 }
 
 impl<D, S, H, Work> fmt::Debug for Consumer<D, S, H, Work> {

@@ -23,7 +23,7 @@ pub(super) enum Cause {
 }
 
 impl Cause {
-    /// Returns the value for logs and metrics.
+    /// Returns the value for the row, logs and metrics.
     pub(super) const fn as_str(self) -> &'static str {
         match self {
             Self::Record => "record",
@@ -33,6 +33,12 @@ impl Cause {
             Self::Source => "source",
             Self::Database => "database",
         }
+    }
+
+    /// Returns `None` for a value that only a later release knows.
+    pub(super) fn parse(text: &str) -> Option<Self> {
+        let all = [Self::Record, Self::Resume, Self::Gap, Self::Start, Self::Source, Self::Database];
+        all.into_iter().find(|cause| cause.as_str() == text)
     }
 
     pub(super) const fn is_handler(self) -> bool {

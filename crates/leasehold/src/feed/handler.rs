@@ -17,7 +17,8 @@ pub trait Handler<Tx: Send, Value: Sync, Work: Default + Send = ()>: Send + Sync
     /// Runs first, without a transaction or a connection. Call actors and other services here.
     ///
     /// Its effects can repeat, even after those of later records, and a replica that was paused can cause them
-    /// beside its successor. So give each an idempotency key, such as the source's name and the record's offset.
+    /// beside its successor. So give each an idempotency key, such as an id in the record. The
+    /// text of an offset may differ between two reads.
     fn prepare(&self, records: &[Record<Value>]) -> impl Future<Output = Result<Work, BoxError>> + Send {
         let _ = records;
         async { Ok(Work::default()) }
@@ -36,7 +37,8 @@ pub trait Handler<Tx: Send, Value: Sync, Work: Default + Send = ()>: Send + Sync
 
     /// Runs after the commit, even if its response was lost. Change memory and publish events here.
     ///
-    /// It is missed if the term ends first, as in a crash. It repeats only if the offset goes back, by a rewind
+    /// It is missed if the consumer is killed first, as in a crash, or if the offset is moved while the response
+    /// is missing; `resume` then follows. It repeats only if the offset goes back, by a rewind
     /// or by a failover that loses commits. If it fails, the consumer ends with that error.
     fn committed(&mut self, work: Work) -> impl Future<Output = Result<(), BoxError>> + Send {
         let _ = work;

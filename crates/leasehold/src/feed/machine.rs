@@ -7,6 +7,7 @@
 //!    doubt, so the row then says whether that has happened.
 //! 3. If anything else has moved the position, the handler resumes before it gets another record.
 //! 4. A row without a position starts by itself only in an empty feed, where no record can be applied twice.
+//!    Once it has stalled, it waits for an operator even if the feed is trimmed until it is empty.
 //! 5. After a failed batch, the next has one record (`batch_size`). So all records before a bad one are
 //!    committed.
 //! 6. Any other failure is repeated, after pauses that grow to 5 s. From the third in a row, the partition is
@@ -34,6 +35,8 @@ const MIN_BACKOFF: Duration = Duration::from_millis(200);
 const MAX_BACKOFF: Duration = Duration::from_secs(5);
 /// Fewer failures in a row are ordinary, as after a deadlock.
 const STALL_AFTER: u32 = 3;
+/// How many replicas the row of a stall names.
+const MAX_FAILED_ON: usize = 8;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Step {
@@ -70,8 +73,8 @@ pub(super) struct Machine {
     confirmed_at: Option<Instant>,
     /// Whether the handler's memory belongs to the position.
     is_resumed: bool,
-    /// The position that a commit without an answer may have stored.
-    doubt: Option<String>,
+    /// The row that a commit without an answer may have stored.
+    doubt: Option<Row>,
     batch_size: BatchSize,
     /// The failures since the last progress. Those of batches of several records do not count.
     failures: u32,
@@ -152,25 +155,43 @@ impl Machine {
         now - self.progressed_at
     }
 
+    /// Returns whether an operator was asked to choose the start.
+    pub(super) fn awaits_start(&self) -> bool {
+        self.stored_cause() == Some(Cause::Start)
+    }
+
+    fn stored_cause(&self) -> Option<Cause> {
+        Cause::parse(self.row.cause.as_deref()?)
+    }
+
     /// Returns what the row should say.
     pub(super) fn report(&self) -> Row {
-        let mut row = Row::at(&self.row.position);
-        let Some(stall) = &self.stall else { return row };
-        row.error = Some(stall.explain());
-        row.skip_to.clone_from(&stall.skip_to);
-        row.failed_on = Some(self.replica.clone());
-        // Another `skip_to` is that of an earlier obstacle.
-        if self.row.skip_to == stall.skip_to {
-            let earlier = [&self.row.failed_on, &self.row.also_failed_on];
-            row.also_failed_on = earlier.into_iter().flatten().find(|other| **other != self.replica).cloned();
+        let cleared = Row { batch_id: self.row.batch_id.clone(), ..Row::at(&self.row.position) };
+        let Some(stall) = &self.stall else { return cleared };
+        if stall.cause.is_outage() && self.stored_cause().is_some_and(|cause| !cause.is_outage()) {
+            // The outage will pass, and the stored obstacle will still be there.
+            return self.row.clone();
         }
-        row
+
+        let is_same_obstacle = self.stored_cause() == Some(stall.cause) && self.row.skip_to == stall.skip_to;
+        let mut failed_on = Vec::new();
+        if is_same_obstacle && let Some(replicas) = &self.row.failed_on {
+            failed_on.extend(replicas.lines().filter(|replica| *replica != self.replica));
+        }
+        failed_on.push(&self.replica);
+        Row {
+            skip_to: stall.skip_to.clone(),
+            cause: Some(stall.cause.as_str().to_owned()),
+            error: Some(stall.explain()),
+            failed_on: Some(failed_on[failed_on.len().saturating_sub(MAX_FAILED_ON)..].join("\n")),
+            ..cleared
+        }
     }
 
     pub(super) fn on_loaded(&mut self, row: Row, now: Instant) -> Loaded {
-        // A commit clears the error. With one, the position is that of an operator who has skipped the record.
-        if self.doubt.take().is_some_and(|position| position == row.position) && row.error.is_none() {
-            self.on_committed(row.position, now);
+        // An operator or a second consumer may have stored the same position, but not the same id.
+        if self.doubt.take().is_some_and(|doubt| doubt == row) {
+            self.on_committed(row, now);
             return Loaded::Committed;
         }
         let from = std::mem::replace(&mut self.row, row).position;
@@ -180,12 +201,21 @@ impl Machine {
         }
         self.is_resumed = false;
         if from == UNDECIDED && self.stall.is_none() {
-            // This is the first position of the term, and its stall may be that of the last term.
-            self.failures = 0;
+            self.on_first_position();
             return Loaded::AsExpected;
         }
         self.clear_stall();
         Loaded::Moved { from }
+    }
+
+    /// If the last term has stalled in its handler, one failure confirms that. Its replica waits for this verdict,
+    /// and a fault that all replicas share may end soon.
+    fn on_first_position(&mut self) {
+        self.failures = 0;
+        if self.stored_cause().is_some_and(Cause::is_handler) {
+            self.failures = STALL_AFTER - 1;
+            self.batch_size.on_failure(1);
+        }
     }
 
     /// A report, or the first position, was stored.
@@ -213,8 +243,8 @@ impl Machine {
         self.quiet_reads = self.quiet_reads.saturating_add(1);
     }
 
-    pub(super) fn on_committed(&mut self, position: String, now: Instant) {
-        self.row = Row::at(position);
+    pub(super) fn on_committed(&mut self, row: Row, now: Instant) {
+        self.row = row;
         self.confirmed_at = Some(now);
         self.progressed_at = now;
         self.quiet_reads = 0;
@@ -222,10 +252,10 @@ impl Machine {
         self.clear_stall();
     }
 
-    /// The commit of a batch that ends at `position` got no answer. That batch fails too, because the server
+    /// The commit of a batch with this row got no answer. That batch fails too, because the server
     /// may have ended its transaction.
-    pub(super) fn on_doubt(&mut self, position: String) {
-        self.doubt = Some(position);
+    pub(super) fn on_doubt(&mut self, row: Row) {
+        self.doubt = Some(row);
     }
 
     /// A batch of several records has failed, so none of them can be blamed yet.
@@ -246,7 +276,7 @@ impl Machine {
         self.pause = doubled(MIN_BACKOFF, self.failures).min(MAX_BACKOFF);
         self.failures = self.failures.saturating_add(1);
         if self.failures >= STALL_AFTER {
-            // A database that fails can hardly store that, and the row may show a more lasting obstacle.
+            // A database that fails can hardly store that.
             self.is_report_due = failure.cause != Cause::Database;
             self.stall = Some(failure);
         }

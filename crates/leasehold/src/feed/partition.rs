@@ -16,7 +16,7 @@ use crate::{
     term::StopRequest,
 };
 use leasehold_core::{
-    Mark, ResourceName,
+    AttemptId, Mark, ResourceName,
     feed::{
         Gap,
         destination::{Key, Row},
@@ -55,6 +55,10 @@ pub(super) struct Partition {
     pub(super) settings: Settings,
     pub(super) machine: Machine,
     pub(super) telemetry: Telemetry,
+    /// Makes the ids of this consumer's batches unique.
+    nonce: AttemptId,
+    batches: u64,
+    source: Arc<dyn Probe>,
     database: Arc<dyn Peek>,
     handler_health: Arc<HandlerHealth>,
     /// The monitors run for as long as a term has them, and for an hour afterwards. A hold has none.
@@ -86,9 +90,12 @@ impl Partition {
             stop: StopRequest::of(&term),
             machine: Machine::new(term.replica().to_string(), &settings, Instant::now()),
             telemetry: Telemetry::new(&term, mark_of(name), &key.source),
-            source_monitor: term.monitor(&source_mark, source),
+            source_monitor: term.monitor(&source_mark, source.clone()),
             _handler_monitor: term.monitor(&handler_mark, handler_health.clone()),
             handler_health,
+            nonce: AttemptId::random(),
+            batches: 0,
+            source,
             database,
             has_given_evidence: false,
             has_given_up_doubt: false,
@@ -100,6 +107,11 @@ impl Partition {
 
     pub(super) const fn has_doubt(&self) -> bool {
         self.machine.has_doubt() && !self.has_given_up_doubt
+    }
+
+    pub(super) fn next_batch_id(&mut self) -> String {
+        self.batches += 1;
+        format!("{}-{}", self.nonce, self.batches)
     }
 
     pub(super) fn is_stopping(&self) -> bool {
@@ -128,7 +140,7 @@ impl Partition {
         if let Some(monitor) = &self.source_monitor
             && result.as_ref().err().is_none_or(|error| error.is::<Gap>())
         {
-            monitor.on_answer();
+            monitor.on_answer_of(self.source.clone());
         }
         result.map_err(|error| source_failure(&error).into())
     }
@@ -205,17 +217,23 @@ impl Partition {
 
     fn give_evidence(&mut self, failure: &Failure) {
         let report = self.machine.report();
-        if report.also_failed_on.is_some() {
-            self.handler_health.withdraw(&self.key);
-        } else if self.has_given_evidence {
+        if self.has_given_evidence {
             self.handler_health.on_repetition(&self.key);
-        } else {
-            self.handler_health.on_stall(&self.key, &report.position, &failure.error, self.database.clone());
+        } else if report.has_failed_on_several() {
+            self.handler_health.on_shared_failure();
             self.has_given_evidence = true;
+        } else {
+            let database = self.database.clone();
+            self.has_given_evidence =
+                self.handler_health.on_stall(&self.key, &report.position, &failure.error, database);
         }
     }
 
+    /// Logs the error too, because a supervisor may start another consumer without a word.
     fn fatal(&self, error: &str) -> BoxError {
+        if self.term.check().is_ok() && !self.is_stopping() {
+            self.telemetry.warn("a consumer has failed", error);
+        }
         format!("the consumer {} of {} has ended: {error}", self.key.consumer, self.key.source).into()
     }
 

@@ -30,9 +30,6 @@ pub(super) trait Steps: Send {
 
     /// Returns whether the outcome of the last commit is still unknown. The next step finds it out, even in a stop.
     fn has_doubt(&self) -> bool;
-
-    /// Returns whether the partition is not stalled.
-    fn is_progressing(&self) -> bool;
 }
 
 pub(super) struct Runner<D: Destination, S, H, Work> {
@@ -73,10 +70,6 @@ where
 
     fn has_doubt(&self) -> bool {
         self.partition.has_doubt()
-    }
-
-    fn is_progressing(&self) -> bool {
-        self.partition.machine.stall().is_none()
     }
 }
 
@@ -156,12 +149,12 @@ where
         if let Some(end) = &end {
             validate_offset(end).map_err(|error| Failure::new(Cause::Gap, error))?;
         }
-        let position = if self.read(None, 1).await?.is_empty() {
+        let position = if self.read(None, 1).await?.is_empty() && !self.partition.machine.awaits_start() {
             end.unwrap_or_else(|| OLDEST.to_owned())
         } else if self.partition.settings.starts_at_oldest {
             OLDEST.to_owned()
         } else {
-            let error = "the feed has records, but this consumer has no offset in it";
+            let error = "this consumer has no offset in the feed, which was not empty at its start";
             return Err(Failure::new(Cause::Start, error).into());
         };
         self.write_row(Row::at(position)).await
@@ -219,19 +212,20 @@ where
         let prepare = call("`prepare`", limit, async { self.handler.prepare(records).await });
         let mut work = prepare.await.map_err(|error| failure(error_text(&*error)))?;
 
+        let row = Row { batch_id: Some(self.partition.next_batch_id()), ..Row::at(last) };
         let tx = Self::begin(self.opened.as_ref()).await?;
-        let mut tx = Self::swap(&self.partition, &self.database, tx, &Row::at(last)).await?;
+        let mut tx = Self::swap(&self.partition, &self.database, tx, &row).await?;
         let write = call("`write`", limit, async { self.handler.write(&mut tx, records, &mut work).await });
         write.await.map_err(|error| failure(error_text(&*error)))?;
 
         if let Err(error) = commit(limit, D::commit(tx)).await {
             if error.is_unknown() {
-                self.partition.machine.on_doubt(last.to_owned());
+                self.partition.machine.on_doubt(row);
                 self.batch_in_doubt = Some((work, records.len()));
             }
             return Err(failure(cause_of(&error)).into());
         }
-        self.partition.machine.on_committed(last.to_owned(), Instant::now());
+        self.partition.machine.on_committed(row, Instant::now());
         self.finish_batch(work, records.len()).await
     }
 

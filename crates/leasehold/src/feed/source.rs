@@ -4,7 +4,11 @@ use super::{
     failure::{Cause, Failure, catch_panic},
     settings::validate_offset,
 };
-use crate::{BoxError, reachability::Probe, support::supervision::error_text};
+use crate::{
+    BoxError,
+    reachability::{Probe, Subject},
+    support::supervision::error_text,
+};
 use leasehold_core::{
     BoxFuture, FencedError,
     feed::{Gap, Source},
@@ -22,6 +26,10 @@ impl<S: Source> Probe for SourceProbe<S> {
                 _ => Ok(()),
             }
         })
+    }
+
+    fn subject(&self) -> Subject {
+        Subject::Source
     }
 }
 

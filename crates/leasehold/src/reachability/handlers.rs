@@ -4,7 +4,8 @@
 //! A partition that stalls in its handler is *evidence* against this replica, until
 //!
 //! * the same consumer commits any batch here, because its handler then works;
-//! * the row shows that the same record has failed on another replica too, which makes it a bad record;
+//! * a row shows that one record has failed here and on another replica. The record is then bad, or the fault is
+//!   shared, so this replica also collects no new evidence until it commits again;
 //! * the stall ends here in another way, as by a skip; or
 //! * the evidence expires.
 //!
@@ -27,9 +28,11 @@ use tokio::time::Instant;
 
 /// Only work can test a handler again, so evidence must expire. This time applies if the handler has worked
 /// here before, since the fault may then pass.
-const SHORT_EXPIRY: Duration = Duration::from_mins(10);
+const SHORT_EXPIRY: Duration = Duration::from_mins(2);
 /// This time applies if it never has, or not since evidence last expired.
 const LONG_EXPIRY: Duration = Duration::from_hours(1);
+/// A failure on another replica excuses this one for at most this long, because both may be broken.
+const EXCUSE_EXPIRY: Duration = Duration::from_mins(10);
 
 /// [`Destination::peek`] without its types.
 pub(crate) trait Peek: Send + Sync {
@@ -51,6 +54,8 @@ struct State {
     evidence: BTreeMap<Key, Evidence>,
     /// Whether a batch was committed since the start, or since evidence last expired.
     has_committed: bool,
+    excused_at: Option<Instant>,
+    turn: usize,
 }
 
 #[derive(Clone)]
@@ -62,15 +67,27 @@ struct Evidence {
 }
 
 impl HandlerHealth {
-    /// A partition has begun to stall in its handler.
-    pub(crate) fn on_stall(&self, key: &Key, position: &str, error: &str, database: Arc<dyn Peek>) {
+    /// A partition stalls in its handler. Returns whether that counts as evidence.
+    pub(crate) fn on_stall(&self, key: &Key, position: &str, error: &str, database: Arc<dyn Peek>) -> bool {
+        let mut state = lock(&self.0);
+        if state.excused_at.is_some_and(|at| at.elapsed() < EXCUSE_EXPIRY) {
+            return false;
+        }
         let evidence = Evidence {
             position: position.to_owned(),
             error: error.to_owned(),
             failed_at: Instant::now(),
             database,
         };
-        lock(&self.0).evidence.insert(key.clone(), evidence);
+        state.evidence.insert(key.clone(), evidence);
+        true
+    }
+
+    /// A record has failed here and on another replica.
+    pub(crate) fn on_shared_failure(&self) {
+        let mut state = lock(&self.0);
+        state.evidence.clear();
+        state.excused_at = Some(Instant::now());
     }
 
     /// A stalled partition has failed again. If a commit has refuted its evidence, that still holds.
@@ -85,17 +102,19 @@ impl HandlerHealth {
     }
 
     pub(crate) fn on_commit(&self) {
-        *lock(&self.0) = State { evidence: BTreeMap::new(), has_committed: true };
+        *lock(&self.0) = State { has_committed: true, ..State::default() };
     }
 
-    fn first_evidence(&self) -> Option<(Key, Evidence)> {
+    /// Returns each piece of evidence in turn, so that a probe reads only one row.
+    fn next_evidence(&self) -> Option<(Key, Evidence)> {
         let mut state = lock(&self.0);
         let expiry = if state.has_committed { SHORT_EXPIRY } else { LONG_EXPIRY };
         if !state.evidence.is_empty() && state.evidence.values().all(|one| one.failed_at.elapsed() >= expiry)
         {
             *state = State::default();
         }
-        let (key, evidence) = state.evidence.first_key_value()?;
+        state.turn = state.turn.wrapping_add(1);
+        let (key, evidence) = state.evidence.iter().nth(state.turn.checked_rem(state.evidence.len())?)?;
         Some((key.clone(), evidence.clone()))
     }
 }
@@ -103,14 +122,13 @@ impl HandlerHealth {
 impl Probe for HandlerHealth {
     fn probe(&self) -> BoxFuture<'_, Result<(), FencedError>> {
         Box::pin(async {
-            while let Some((key, evidence)) = self.first_evidence() {
-                let row = evidence.database.peek(&key).await.ok().flatten();
-                if !row.is_some_and(|row| row.position == evidence.position && row.also_failed_on.is_some()) {
-                    return Err(FencedError::unknown(format!("{}: {}", key.source, evidence.error)));
-                }
-                self.withdraw(&key);
+            let Some((key, evidence)) = self.next_evidence() else { return Ok(()) };
+            let row = evidence.database.peek(&key).await.ok().flatten();
+            if row.is_some_and(|row| row.position == evidence.position && row.has_failed_on_several()) {
+                self.on_shared_failure();
+                return Ok(());
             }
-            Ok(())
+            Err(FencedError::unknown(format!("{}: {}", key.source, evidence.error)))
         })
     }
 

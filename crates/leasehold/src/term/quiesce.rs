@@ -35,6 +35,8 @@ struct Request {
     within: Option<Duration>,
     /// Whether the worker has seen the current request.
     is_seen: bool,
+    /// Whether a part of the worker has ended because of the request, which then cannot be withdrawn.
+    is_accepted: bool,
     /// Whether the work is the user's own code that holds a lease guard, so that a kill cannot drop it.
     survives_kill: bool,
     is_killed: bool,
@@ -54,7 +56,9 @@ impl Request {
     }
 
     fn confirm_resume(&mut self) {
-        if let Some(resumed_tx) = self.resumed_tx.take() {
+        if !self.is_accepted
+            && let Some(resumed_tx) = self.resumed_tx.take()
+        {
             let _ = resumed_tx.send(());
         }
     }
@@ -92,6 +96,11 @@ impl Quiesce {
     /// only when the worker checks for a request again.
     fn resume(&self, done: RpcReplyPort<()>) {
         let mut request = lock(&self.request);
+        if request.is_accepted {
+            // The holder waits for the worker's end instead.
+            request.resumed_tx = Some(done);
+            return;
+        }
         request.within = None;
         let was_seen = std::mem::take(&mut request.is_seen);
         if was_seen {
@@ -113,6 +122,15 @@ impl Quiesce {
         let mut request = lock(&self.request);
         request.confirm_resume();
         request.observe().is_some()
+    }
+
+    /// Like [`is_asked`](Self::is_asked), for work that ends if the result is `true`. Other work of the term could
+    /// otherwise confirm a withdrawal, and the term would go on without this part.
+    pub(crate) fn accept(&self) -> bool {
+        let mut request = lock(&self.request);
+        request.confirm_resume();
+        request.is_accepted = request.observe().is_some();
+        request.is_accepted
     }
 
     /// Returns a future that resolves when the request is next made or withdrawn, or the work is killed.

@@ -74,6 +74,14 @@ impl Offset {
         Some(Self { id: Id::parse(id)?, count })
     }
 
+    /// Returns whether an operator has chosen a time that is more than a day ahead, as one in microseconds is. All
+    /// entries up to it would be skipped.
+    pub(super) fn is_far_in_future(self) -> bool {
+        let is_far =
+            |time: SystemTime| time.elapsed().is_err_and(|ahead| ahead.duration() > Duration::from_hours(24));
+        self.count == Count::Unchecked && self.id.time().is_none_or(is_far)
+    }
+
     pub(super) fn end_of(stream: Option<&Summary>) -> Self {
         let (id, added) = stream.map_or((Id::ZERO, 0), |stream| (stream.last, stream.added));
         Self { id, count: Count::Known(added) }

@@ -57,6 +57,7 @@ async fn a_record_has_the_fields_time_and_trace_of_its_entry() {
     let [first, last] = &stream.read(None, usize::MAX).await.unwrap()[..] else { panic!("two records") };
     assert_eq!(first.time, Some(UNIX_EPOCH + Duration::from_hours(490_896)));
     assert_eq!(first.trace, leasehold_core::TraceContext::parse(PARENT));
+    assert_eq!(first.value.id(), "1767225600000-7");
     assert_eq!(first.value.text("a"), Some("first"));
     assert_eq!(first.value.get("bytes"), Some(&b"\xff\0"[..]));
     assert_eq!(first.value.text("bytes"), None);

@@ -3,7 +3,7 @@
 use super::ledger::{Ledger, NAME};
 use crate::{SECOND, seeds};
 use leasehold::BoxError;
-use leasehold_test_cluster::{Cluster, run};
+use leasehold_test_cluster::{Cluster, Replica, run};
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
@@ -12,11 +12,15 @@ const ALL: [&str; 3] = ["r1", "r2", "r3"];
 
 /// Three replicas with six shards, or with an election. The long ttl and poll save simulated requests.
 async fn start(cluster: &Cluster, is_election: bool) -> Ledger {
+    start_polling(cluster, is_election, 2 * SECOND).await
+}
+
+async fn start_polling(cluster: &Cluster, is_election: bool, poll: Duration) -> Ledger {
     let ledger = Ledger::new(cluster);
     let shared = ledger.clone();
-    let main = async move |replica: leasehold_test_cluster::Replica| {
+    let main = async move |replica: Replica| {
         let ledger = shared.clone();
-        let work = move |shard, term| ledger.consumer(shard, term).poll(2 * SECOND).run();
+        let work = move |shard, term| ledger.consumer(shard, term).poll(poll).run();
         if is_election {
             replica.keep(replica.node.election("feed").lead(move |term| work(0, term)).await?);
         } else {
@@ -41,6 +45,12 @@ async fn produce_for(ledger: &Ledger, length: Duration) {
 
 fn term_count(ledger: &Ledger) -> usize {
     ledger.state().terms.len()
+}
+
+fn assert_balanced(ledger: &Ledger) {
+    let holders = ledger.holders();
+    let count = |replica: &str| holders.values().filter(|holder| *holder == replica).count();
+    assert_eq!(ALL.map(count), [2, 2, 2]);
 }
 
 async fn assert_work_leaves(ledger: &Ledger, broken: &[&str], stays_away: Duration) -> Result<(), BoxError> {
@@ -82,20 +92,24 @@ fn work_leaves_a_leader_whose_handler_or_source_fails() {
         } else {
             ledger.state().cut_off_from_source.insert(leader.clone());
         }
-        assert_work_leaves(&ledger, &[&leader], MINUTE).await
+        assert_work_leaves(&ledger, &[&leader], 20 * SECOND).await
     });
 }
 
 #[test]
 #[ignore = "takes long"]
-fn a_replica_whose_handler_has_worked_before_gets_shards_again() {
-    run(seeds(1), async |cluster| {
+fn a_replica_whose_handler_has_worked_before_is_tried_once_more() {
+    run(seeds(2), async |cluster| {
         let ledger = start(cluster, false).await;
         produce_for(&ledger, 10 * SECOND).await;
         ledger.break_handlers(&["r1"]);
         assert_work_leaves(&ledger, &["r1"], Duration::ZERO).await?;
+        if cluster.seed().is_multiple_of(2) {
+            produce_for(&ledger, 2 * MINUTE).await;
+            return assert_work_leaves(&ledger, &["r1"], 5 * MINUTE).await;
+        }
         ledger.break_handlers(&[]);
-        sleep(11 * MINUTE).await;
+        sleep(2 * MINUTE).await;
         assert_eq!(ledger.holders().values().filter(|holder| *holder == "r1").count(), 2);
         Ok(())
     });
@@ -159,9 +173,63 @@ fn a_bad_record_moves_nothing_on_a_busy_replica_and_little_on_a_quiet_one() {
         wait(3 * MINUTE).await;
         assert_eq!(term_count(&ledger), terms + moves);
         assert_eq!(ledger.behind(), [0]);
-        for replica in ALL {
-            assert_eq!(ledger.holders().values().filter(|holder| *holder == replica).count(), 2, "{replica}");
+        assert_balanced(&ledger);
+        Ok(())
+    });
+}
+
+/// One record comes every 20 s, each in another shard, so a successor cannot know that it would fail too.
+#[test]
+#[ignore = "takes long"]
+fn a_fault_of_all_handlers_moves_each_shard_at_most_twice_under_sparse_traffic() {
+    run(seeds(1), async |cluster| {
+        let ledger = start(cluster, false).await;
+        let terms = term_count(&ledger);
+        ledger.break_handlers(&ALL);
+        for partition in 0..6 {
+            ledger.produce_in(partition);
+            sleep(20 * SECOND).await;
         }
+        ledger.break_handlers(&[]);
+        ledger.until_complete(MINUTE).await?;
+        sleep(MINUTE).await;
+        assert!(term_count(&ledger) - terms <= 12, "{:?}", ledger.state().terms);
+        Ok(())
+    });
+}
+
+/// A service that all handlers call hangs twice.
+#[test]
+#[ignore = "takes long"]
+fn hangs_of_all_handlers_do_not_pile_the_work_on_one_replica() {
+    run(seeds(1), async |cluster| {
+        let ledger = start(cluster, false).await;
+        produce_for(&ledger, 10 * SECOND).await;
+        for replica in ["r1", "r2"] {
+            let partition = ledger.holders().into_iter().find(|(_, holder)| holder == replica).unwrap().0;
+            ledger.state().delay = MINUTE;
+            ledger.produce_in(partition);
+            sleep(150 * SECOND).await;
+            ledger.state().delay = Duration::ZERO;
+            ledger.until_complete(2 * MINUTE).await?;
+        }
+        sleep(3 * MINUTE).await;
+        assert_balanced(&ledger);
+        Ok(())
+    });
+}
+
+/// As when one node of a Redis Cluster is down. It has the partitions that two replicas have started last.
+#[test]
+#[ignore = "takes long"]
+fn partitions_that_nobody_can_read_move_nothing() {
+    run(seeds(1), async |cluster| {
+        let ledger = start_polling(cluster, false, 15 * SECOND).await;
+        let terms = ledger.state().terms.clone();
+        let last_of = |replica| terms.iter().rfind(|(_, holder)| holder == replica).unwrap().0;
+        ledger.state().unreadable = vec![last_of("r1"), last_of("r2")];
+        sleep(3 * MINUTE).await;
+        assert_eq!(ledger.state().terms, terms);
         Ok(())
     });
 }
@@ -174,7 +242,7 @@ fn a_replica_whose_plain_workers_fail_late_is_put_in_quarantine() {
         let fails_after = if cluster.seed().is_multiple_of(2) { 20 * SECOND } else { 28 * SECOND };
         let ledger = Ledger::new(cluster);
         let shared = ledger.clone();
-        let main = async move |replica: leasehold_test_cluster::Replica| {
+        let main = async move |replica: Replica| {
             let ledger = shared.clone();
             let work = move |shard, term: leasehold::Term| {
                 ledger.state().terms.push((shard, term.replica().to_string()));

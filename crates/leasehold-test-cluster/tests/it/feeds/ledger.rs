@@ -40,6 +40,8 @@ pub(super) struct State {
     pub(super) delay: Duration,
     broken_handlers: BTreeSet<String>,
     pub(super) cut_off_from_source: BTreeSet<String>,
+    /// The partitions that no replica can read.
+    pub(super) unreadable: Vec<u32>,
     /// The partition and the replica of each term.
     pub(super) terms: Vec<(u32, String)>,
     /// How many records `prepare` has begun.
@@ -76,6 +78,10 @@ impl Ledger {
         for partition in BTreeSet::from_iter(state.terms.iter().map(|(partition, _)| *partition)) {
             *state.ends.entry(partition).or_default() += records;
         }
+    }
+
+    pub(super) fn produce_in(&self, partition: u32) {
+        *self.state().ends.entry(partition).or_default() += 1;
     }
 
     pub(super) fn break_handlers(&self, replicas: &[&str]) {
@@ -153,7 +159,7 @@ impl Source for Numbers {
 
     async fn read(&self, after: Option<&str>, limit: usize) -> Result<Vec<Record<u64>>, BoxError> {
         let state = self.ledger.state();
-        if state.cut_off_from_source.contains(&self.replica) {
+        if state.cut_off_from_source.contains(&self.replica) || state.unreadable.contains(&self.partition) {
             return Err("connection refused".into());
         }
         let trimmed = if self.partition == 0 { state.trimmed } else { 0 };

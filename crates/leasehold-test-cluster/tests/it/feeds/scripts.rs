@@ -3,11 +3,15 @@
 use super::ledger::{Ledger, NAME};
 use crate::{MS, SECOND, seeds};
 use leasehold::{
-    BoxError,
+    BoxError, Term,
     feed::{Consumer, Handler, Record, Source},
 };
-use leasehold_test_cluster::{Cluster, TestTransaction, extension::cut_off_database, run};
-use std::time::Duration;
+use leasehold_test_cluster::{Cluster, Replica, TestTransaction, extension::cut_off_database, run};
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, Mutex},
+    time::Duration,
+};
 use tokio::time::{Instant, sleep};
 
 /// Enough for three failures, the longest pause, and some slow commits.
@@ -15,7 +19,7 @@ const SETTLE: Duration = Duration::from_secs(30);
 
 async fn elect(cluster: &Cluster, ledger: &Ledger, replicas: usize) {
     let ledger = ledger.clone();
-    let main = async move |replica: leasehold_test_cluster::Replica| {
+    let main = async move |replica: Replica| {
         let ledger = ledger.clone();
         Ok(replica.node.election("feed").lead(move |term| ledger.consumer(0, term).run()).await?)
     };
@@ -116,6 +120,114 @@ fn a_hold_gives_up_after_a_minute_without_progress() {
         assert!(error.to_string().contains("no template"), "{error}");
         assert!(began_at.elapsed() >= 60 * SECOND);
         assert_eq!(ledger.numbers(0), [1, 2]);
+        Ok(())
+    });
+}
+
+/// The short timeout puts slow commits in doubt. The other consumer then commits the same position.
+#[test]
+fn committed_runs_once_beside_a_second_consumer() {
+    run(seeds(1), async |cluster| {
+        let ledger = Ledger::new(cluster);
+        ledger.database.set_position(NAME, "0", "0");
+        let shared = ledger.clone();
+        let main = async move |replica: Replica| {
+            for name in ["old", "new"] {
+                let ledger = shared.clone();
+                let work = move |term| ledger.consumer(0, term).timeout(400 * MS).run();
+                replica.keep(replica.node.election(name).lead(work).await?);
+            }
+            Ok(())
+        };
+        cluster.start(1, main).await;
+        sleep(10 * SECOND).await;
+        for _ in 0..40 {
+            ledger.produce(1);
+            sleep(3 * SECOND).await;
+        }
+        ledger.check()?;
+        let mut published = ledger.state().published[&0].clone();
+        published.sort_unstable();
+        let twice: Vec<_> =
+            published.windows(2).filter(|pair| pair[0] == pair[1]).map(|pair| pair[0]).collect();
+        assert!(twice.is_empty(), "`committed` ran twice for {twice:?}");
+        Ok(())
+    });
+}
+
+#[test]
+fn an_undecided_start_outlasts_the_retention_of_its_records() {
+    run(seeds(1), async |cluster| {
+        let ledger = Ledger::new(cluster);
+        ledger.state().ends.insert(0, 5);
+        elect(cluster, &ledger, 1).await;
+        assert!(ledger.database.stall(NAME, "0").is_some());
+        ledger.state().trimmed = 5;
+        sleep(20 * SECOND).await;
+        let row = (ledger.database.position(NAME, "0"), ledger.database.stall(NAME, "0"));
+        assert!(row.1.is_some(), "five records were passed over: {row:?}");
+        Ok(())
+    });
+}
+
+/// The quiet consumer returns at the request. The busy one must not confirm its withdrawal.
+#[test]
+fn both_consumers_of_a_worker_go_on_after_a_withdrawn_stop() {
+    run(seeds(1), async |cluster| {
+        let ledger = Ledger::new(cluster);
+        let elections = Arc::new(Mutex::new(BTreeMap::new()));
+        let (shared, handles) = (ledger.clone(), elections.clone());
+        let main = async move |replica: Replica| {
+            let ledger = shared.clone();
+            let work = move |term: Term| {
+                let (busy, quiet) = (ledger.consumer(0, term.clone()), ledger.consumer(1, term));
+                async move { tokio::try_join!(busy.run(), quiet.run()).map(drop) }
+            };
+            let election = Arc::new(replica.node.election("feed").lead(work).await?);
+            handles.lock().unwrap().insert(replica.node.replica().to_string(), election);
+            Ok(())
+        };
+        cluster.start(2, main).await;
+        ledger.until_started().await;
+        let holder = ledger.holders()[&0].clone();
+        let leader = elections.lock().unwrap().remove(&holder).unwrap();
+        let successor = elections.lock().unwrap().pop_first().unwrap().1;
+
+        ledger.state().delay = 5 * SECOND;
+        ledger.produce_in(0);
+        sleep(SECOND).await;
+        let withdrawal = async {
+            sleep(2 * SECOND).await;
+            successor.decline("its disk is full");
+        };
+        let (handover, ()) =
+            tokio::join!(leader.hand_off(leasehold::handoff::To::Anyone, 20 * SECOND, "a test"), withdrawal);
+        ledger.state().delay = Duration::ZERO;
+        ledger.produce(1);
+        let result = ledger.until_complete(SETTLE).await;
+        let row = ledger.database.stall(NAME, "1");
+        assert!(result.is_ok(), "{result:?}, row {row:?}, {} {handover:?}", ledger.state().terms.len());
+        Ok(())
+    });
+}
+
+#[test]
+fn neither_a_stall_nor_a_long_poll_counts_as_silence() {
+    run(seeds(1), async |cluster| {
+        let ledger = Ledger::new(cluster);
+        let shared = ledger.clone();
+        let main = async move |replica: Replica| {
+            let ledger = shared.clone();
+            let work = move |term| ledger.consumer(0, term).poll(30 * SECOND).run();
+            Ok(replica.node.election("feed").max_silence(10 * SECOND).lead(work).await?)
+        };
+        cluster.start(1, main).await;
+        sleep(3 * SETTLE).await;
+        ledger.state().bad = Some(1);
+        ledger.produce(1);
+        sleep(3 * SETTLE).await;
+        assert!(stall(&ledger).contains("no template"));
+        assert_eq!(ledger.state().terms.len(), 1);
         Ok(())
     });
 }

@@ -6,7 +6,7 @@ use leasehold::{
     BoxError, Term, Tree,
     ractor::{Actor, ActorCell, ActorRef, SupervisionEvent},
 };
-use leasehold_test_cluster::run;
+use leasehold_test_cluster::{Replica, run};
 use tokio::time::sleep;
 
 pub(super) struct Parent;
@@ -32,7 +32,7 @@ fn a_child_finishes_its_batch_in_a_stop() {
     run(seeds(1), async |cluster| {
         let ledger = Ledger::new(cluster);
         let shared = ledger.clone();
-        let main = async move |replica: leasehold_test_cluster::Replica| {
+        let main = async move |replica: Replica| {
             let ledger = shared.clone();
             let tree = move |term| Tree::new(Parent, ledger.consumer(0, term));
             Ok(replica.node.election("feed").lead_tree(tree).await?)
@@ -99,7 +99,7 @@ fn a_supervisor_restarts_a_child_whose_commit_is_under_way() {
         let ledger = Ledger::new(cluster);
         ledger.state().ends.insert(0, 300);
         let shared = ledger.clone();
-        let main = async move |replica: leasehold_test_cluster::Replica| {
+        let main = async move |replica: Replica| {
             let ledger = shared.clone();
             let tree = move |term| Tree::new(Restarter(ledger.clone(), term), ());
             Ok(replica.node.election("feed").lead_tree(tree).await?)

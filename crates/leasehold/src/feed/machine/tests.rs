@@ -30,16 +30,18 @@ fn stall_beside(machine: &mut Machine, row: &Row, now: Instant) -> Row {
 
 #[test]
 fn a_commit_in_doubt_counts_only_if_the_row_shows_it() {
+    let batch = |id: &str| Row { batch_id: Some(id.into()), ..Row::at("6") };
     let skipped = Row { error: Some("stalled".into()), ..Row::at("6") };
     let moved = || Loaded::Moved { from: "5".into() };
     for (row, expected, step) in [
-        (Row::at("6"), Loaded::Committed, Step::Consume { limit: 2 }),
+        (batch("mine"), Loaded::Committed, Step::Consume { limit: 2 }),
+        (batch("another's"), moved(), Step::Resume),
         (Row::at("5"), Loaded::AsExpected, Step::Consume { limit: 1 }),
         (Row::at("2"), moved(), Step::Resume),
         (skipped, moved(), Step::Report(Row::at("6"))),
     ] {
         let (mut machine, now) = running();
-        machine.on_doubt("6".into());
+        machine.on_doubt(batch("mine"));
         machine.on_failure(bad_record("6"));
         assert_eq!(machine.next_step(now), Step::Load);
         assert_eq!(machine.on_loaded(row, now), expected);
@@ -90,25 +92,38 @@ fn a_report_that_fails_does_not_hold_up_the_records() {
 
 #[test]
 fn a_report_names_another_replica_only_if_that_has_met_the_same_record() {
-    let stalled = |skip_to: &str, failed_on: &str, also: Option<&str>| Row {
+    let stalled = |cause: &str, skip_to: &str, failed_on: &str| Row {
         skip_to: Some(skip_to.into()),
-        error: Some("earlier".into()),
+        cause: Some(cause.into()),
         failed_on: Some(failed_on.into()),
-        also_failed_on: also.map(Into::into),
         ..Row::at("5")
     };
     for (row, expected) in [
-        (Row::at("5"), None),
-        (stalled("6", "a", None), None),
-        (stalled("6", "b", None), Some("b")),
-        (stalled("6", "a", Some("c")), Some("c")),
-        (stalled("5", "b", Some("c")), None),
+        (Row::at("5"), "a"),
+        (stalled("record", "6", "a"), "a"),
+        (stalled("record", "6", "b"), "b\na"),
+        (stalled("record", "6", "a\nc"), "c\na"),
+        (stalled("record", "6", "1\n2\n3\n4\n5\n6\n7\n8"), "2\n3\n4\n5\n6\n7\n8\na"),
+        (stalled("record", "5", "b\nc"), "a"),
+        (stalled("gap", "6", "b"), "a"),
     ] {
         let (mut machine, now) = running();
         let report = stall_beside(&mut machine, &row, now);
         assert_eq!(report.position, "5", "I36");
-        assert_eq!((report.failed_on.as_deref(), report.also_failed_on.as_deref()), (Some("a"), expected));
+        assert_eq!(report.failed_on.as_deref(), Some(expected));
     }
+}
+
+#[test]
+fn an_outage_does_not_erase_a_lasting_obstacle_from_the_row() {
+    let now = Instant::now();
+    let mut machine = Machine::new("a".into(), &Settings::default(), now);
+    machine.on_loaded(Row { cause: Some("start".into()), ..Row::at(UNDECIDED) }, now);
+    for _ in 0..STALL_AFTER {
+        machine.on_failure(Failure::new(Cause::Source, "refused"));
+    }
+    assert_eq!(machine.next_step(now), Step::Start);
+    assert!(machine.awaits_start());
 }
 
 #[test]

@@ -20,7 +20,7 @@ async fn every_case_holds(adapter: Adapter) {
     run_cases!(
         each_term_continues_where_the_last_has_ended(stage().await, server.addr()),
         committed_runs_once_after_a_cut_commit(stage().await, server.addr()),
-        serialization_failures_only_delay_records(stage().await),
+        partitions_do_not_conflict_at_serializable(stage().await),
         two_consumers_of_one_row_apply_nothing_twice(stage().await),
     );
 }
@@ -84,17 +84,18 @@ async fn committed_runs_once_after_a_cut_commit(stage: Stage<'_>, addr: SocketAd
     assert_eq!(lock(&worker.ledger.shared.resumed_at).len(), 1, "its own commits need no `resume`");
 }
 
-async fn serialization_failures_only_delay_records(stage: Stage<'_>) {
+async fn partitions_do_not_conflict_at_serializable(stage: Stage<'_>) {
     stage.server.sql("ALTER ROLE app SET default_transaction_isolation = serializable");
     stage.server.sql("ALTER TABLE entry ADD isolation text DEFAULT current_setting('transaction_isolation')");
     let worker = stage.worker();
     let _running = stage.start(&worker, 4).await;
-    // The server now scans the whole table of offsets, which makes the shards conflict.
+    // A plain `UPDATE` would now scan the whole table of offsets, which makes the shards conflict.
     stage.server.sql("ANALYZE leasehold.progress");
     stage.streams.add(0..4, 300).await;
     stage.assert_copied().await;
     stage.server.until(STALLED, "0").await;
     assert_eq!(stage.server.sql("SELECT DISTINCT isolation FROM entry"), "serializable");
+    assert_eq!(worker.prepared().iter().sum::<usize>(), 4 * 300, "no batch was repeated");
 }
 
 /// As if two groups had the same name for their consumers. No fence separates these.

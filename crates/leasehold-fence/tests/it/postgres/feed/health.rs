@@ -57,8 +57,8 @@ async fn extended_a_replica_is_fit_again_once_its_record_has_failed_elsewhere(ad
     let shard = group.leading()[0];
     stage.streams.add_bad_record(shard);
 
-    let witnesses = "SELECT failed_on, also_failed_on FROM leasehold.progress WHERE error IS NOT NULL";
-    server.until(witnesses, &format!("{}|{}", replicas[1].0.replica(), first.replica())).await;
+    let witnesses = "SELECT failed_on FROM leasehold.progress WHERE error IS NOT NULL";
+    server.until(witnesses, &format!("{}\n{}", first.replica(), replicas[1].0.replica())).await;
     count_down("shards that have not moved", async || group.leading().len()).await;
     count_down("shards that have not returned", async || group.leading().len().abs_diff(2)).await;
     assert_eq!(server.sql(STALLED), "1");

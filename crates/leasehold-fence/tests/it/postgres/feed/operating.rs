@@ -43,7 +43,7 @@ async fn a_bad_record_stalls_its_shard_until_it_is_skipped(stage: Stage<'_>) {
     stage.streams.add(1..2, 3).await;
     stage.server.until("SELECT count(*) FROM entry", "14").await;
 
-    let columns = "SELECT split_part(position, '#', 2), skip_to, failed_on, also_failed_on IS NULL,
+    let columns = "SELECT split_part(position, '#', 2), skip_to, failed_on, cause = 'record',
         written_at > (SELECT pg_postmaster_start_time()) FROM leasehold.progress WHERE source = 'events:0'";
     assert_eq!(stage.server.sql(columns), format!("11|{id}#12|{}|t|t", stage.node.replica()));
     let error = stage.server.sql(ERROR);

@@ -14,10 +14,16 @@ const REST: &str = "40-0#4 50-0#5";
 
 /// A name, the changes to a stream with the entries 10 to 50, an offset, and what follows it. `ADD` takes the
 /// times of new entries. The other commands get the key as their first argument.
-const STATES: [(&str, &str, Option<&str>, &str); 29] = [
+const STATES: [(&str, &str, Option<&str>, &str); 30] = [
     ("untouched", "", THIRD, REST),
     ("a bare id", "", Some("30-0"), "40-0#? 50-0#5"),
     ("a time", "", Some("35"), "40-0#? 50-0#5"),
+    (
+        "a time in microseconds",
+        "",
+        Some("1767225600000000"),
+        "gap: the offset 1767225600000000 of the stream events is in the future; a time has milliseconds",
+    ),
     ("nonsense", "", Some("x"), NONSENSE),
     ("trimmed up to the offset", "XTRIM MAXLEN 2", THIRD, REST),
     ("trimmed one further", "XTRIM MAXLEN 1", THIRD, TRIMMED),
@@ -54,8 +60,8 @@ const STATES: [(&str, &str, Option<&str>, &str); 29] = [
 async fn assert_each_state_is_recognised(flavour: Flavour) {
     // An approximate trim removes only whole nodes.
     let server = Redis::new().flavour(flavour).config("stream-node-max-entries", "2").start().await.unwrap();
-    let stream = stream_at(&server.url());
     for (name, changes, after, expected) in STATES {
+        let stream = stream_at(&server.url());
         server.cli(&["DEL", KEY]);
         fill(&server, &[10, 20, 30, 40, 50]);
         for change in changes.split_terminator("; ") {
@@ -87,4 +93,18 @@ async fn on_redis_8() {
 #[ignore = "needs Valkey"]
 async fn on_valkey() {
     assert_each_state_is_recognised(Flavour::Valkey).await;
+}
+
+#[tokio::test]
+#[ignore = "needs Redis"]
+async fn a_gap_lasts_until_the_entry_of_the_offset_is_back() {
+    let (server, stream) = super::start().await;
+    for time in 101..=108 {
+        fill(&server, &[time]);
+        server.cli(&["XTRIM", KEY, "MAXLEN", "2"]);
+        assert_eq!(read(&stream, THIRD).await, TRIMMED, "I36: after {time}");
+    }
+    server.cli(&["DEL", KEY]);
+    fill(&server, &[10, 20, 30, 40, 50]);
+    assert_eq!(read(&stream, THIRD).await, REST);
 }
