@@ -112,7 +112,7 @@ async fn only_the_owner_adds_the_table_of_offsets_and_no_other_role_misses_it() 
     for adapter in ADAPTERS {
         let install = async |role| match adapter {
             Adapter::Tokio => {
-                install_marks(&mut client(&url_of(&server, role)).await, &schema).await.unwrap()
+                install_marks(&mut client(&url_of(&server, role)).await, &schema).await.unwrap();
             }
             #[cfg(feature = "sqlx")]
             Adapter::Sqlx => super::support::database(&url_of(&server, role)).install().await.unwrap(),

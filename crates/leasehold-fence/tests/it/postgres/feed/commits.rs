@@ -54,7 +54,8 @@ async fn each_term_continues_where_the_last_has_ended(stage: Stage<'_>, addr: So
 async fn committed_runs_once_after_a_cut_commit(stage: Stage<'_>, addr: SocketAddr) {
     /// One client sends the release of its savepoint by itself. These bytes end inside the `COMMIT` of both.
     const BYTES_BEFORE_CUT: usize = leasehold_postgres_locks::work::RELEASE.len() + 9;
-    let cuts: [(&str, fn(&Proxy)); 3] = [
+    type Cut = fn(&Proxy);
+    let cuts: [(&str, Cut); 3] = [
         ("the answer is lost", |proxy| proxy.lose_reply_to(1, "COMMIT")),
         ("the request is lost", |proxy| proxy.truncate(Direction::Up, BYTES_BEFORE_CUT)),
         ("the link breaks behind the request", |proxy| proxy.cut_after(1, "COMMIT")),
