@@ -28,7 +28,7 @@ use leasehold_core::{
     sync::{AbortOnDrop, lock, spawn_on},
 };
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, VecDeque},
     sync::{
         Arc, Mutex, Weak,
         atomic::{AtomicBool, Ordering::Relaxed},
@@ -73,7 +73,7 @@ pub(crate) trait Probe: Send + Sync {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Subject {
     Resource,
-    /// The sources of a consumer. One of them may be down for all replicas, so the last that has answered is probed.
+    /// The sources of a consumer. One of them may be down for all replicas, so the probes try each in turn.
     Source,
     /// The handler of a consumer.
     Handler,
@@ -102,6 +102,7 @@ struct MonitorTask {
 pub(crate) struct Monitor {
     /// The value that was opened last, because an earlier one may have a connection that is closed for good.
     resource: Mutex<Arc<dyn Probe>>,
+    other_sources: Mutex<VecDeque<Weak<dyn Probe>>>,
     /// Whether a request has succeeded since the last tick.
     has_answered: AtomicBool,
     /// Why this replica declines handoffs, even if it is fit.
@@ -150,9 +151,7 @@ impl Monitors {
     ) -> Option<Arc<Monitor>> {
         let mut tasks = lock(&self.tasks);
         if let Some(monitor) = tasks.get(&mark.resource).and_then(|task| task.monitor.upgrade()) {
-            if resource.subject() != Subject::Source {
-                *lock(&monitor.resource) = resource;
-            }
+            monitor.replace_resource(resource);
             return Some(monitor);
         }
         tasks.retain(|_, task| task.monitor.strong_count() > 0);
@@ -163,6 +162,7 @@ impl Monitors {
         let verdict = Verdict::new(mark.clone(), resource.subject(), unfit, telemetry.clone());
         let monitor = Arc::new(Monitor {
             resource: Mutex::new(resource),
+            other_sources: Mutex::default(),
             has_answered: AtomicBool::new(true),
             decline_reason: Mutex::default(),
             failures: Mutex::default(),
@@ -189,10 +189,22 @@ impl Monitor {
         *lock(&self.failures) = None;
     }
 
-    /// Like [`Self::on_answer`], and probes `resource` from now on.
-    pub(crate) fn on_answer_of(&self, resource: Arc<dyn Probe>) {
-        *lock(&self.resource) = resource;
-        self.on_answer();
+    fn replace_resource(&self, resource: Arc<dyn Probe>) {
+        let previous = std::mem::replace(&mut *lock(&self.resource), resource);
+        if previous.subject() == Subject::Source {
+            let mut others = lock(&self.other_sources);
+            others.retain(|other| other.strong_count() > 0);
+            others.push_back(Arc::downgrade(&previous));
+        }
+    }
+
+    /// Turns to the next source that a term still reads, if there is one.
+    fn try_other_source(&self) {
+        let next =
+            std::iter::from_fn(|| lock(&self.other_sources).pop_front()).find_map(|other| other.upgrade());
+        if let Some(next) = next {
+            self.replace_resource(next);
+        }
     }
 
     pub(crate) fn on_own_failure(&self, cause: String) {
@@ -243,6 +255,9 @@ impl Monitor {
                     verdict.on_silent_tick();
                     // Beside an unanswered probe, only every other tick adds one, to spare the user's pool.
                     if probes.is_empty() || verdict.silent_ticks.is_multiple_of(2) {
+                        if verdict.silent_ticks > 1 {
+                            self.try_other_source();
+                        }
                         let resource = lock(&self.resource).clone();
                         probes.push(timeout(PROBE_TIMEOUT, async move { resource.probe().await }));
                     }

@@ -119,7 +119,7 @@ where
     /// # Errors
     /// * A name or a setting is out of its range.
     /// * The database cannot be [opened](Term::open), or lacks the table of offsets or a right to it.
-    /// * [`Handler::committed`] has failed, or the term is over.
+    /// * [`Handler::committed`] has failed, `write` has failed after a `COMMIT` of its own, or the term is over.
     /// * Outside of an election or a group, nothing has succeeded for a minute. Such work cannot hand over, and
     ///   would keep its lease from all other replicas.
     pub async fn run(self) -> Result<(), BoxError> {

@@ -17,8 +17,8 @@ pub trait Handler<Tx: Send, Value: Sync, Work: Default + Send = ()>: Send + Sync
     /// Runs first, without a transaction or a connection. Call actors and other services here.
     ///
     /// Its effects can repeat, even after those of later records, and a replica that was paused can cause them
-    /// beside its successor. So give each an idempotency key, such as an id in the record. The
-    /// text of an offset may differ between two reads.
+    /// beside its successor. So give each an idempotency key, such as an id in the record. Do not use the
+    /// offset, whose text may differ between two reads.
     fn prepare(&self, records: &[Record<Value>]) -> impl Future<Output = Result<Work, BoxError>> + Send {
         let _ = records;
         async { Ok(Work::default()) }

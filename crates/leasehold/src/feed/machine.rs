@@ -58,6 +58,8 @@ pub(super) enum Loaded {
     AsExpected,
     /// The commit in doubt has happened.
     Committed,
+    /// The handler has committed the offset itself, and has then failed.
+    CommittedByHandler,
     /// Something else has changed the position.
     Moved {
         from: String,
@@ -75,6 +77,8 @@ pub(super) struct Machine {
     is_resumed: bool,
     /// The row that a commit without an answer may have stored.
     doubt: Option<Row>,
+    /// The row of the last batch whose `write` has failed.
+    abandoned: Option<Row>,
     batch_size: BatchSize,
     /// The failures since the last progress. Those of batches of several records do not count.
     failures: u32,
@@ -99,6 +103,7 @@ impl Machine {
             confirmed_at: None,
             is_resumed: false,
             doubt: None,
+            abandoned: None,
             batch_size: BatchSize::new(settings.batch),
             failures: 0,
             stall: None,
@@ -194,6 +199,9 @@ impl Machine {
             self.on_committed(row, now);
             return Loaded::Committed;
         }
+        if self.abandoned.take().is_some_and(|abandoned| abandoned == row) {
+            return Loaded::CommittedByHandler;
+        }
         let from = std::mem::replace(&mut self.row, row).position;
         self.confirmed_at = Some(now);
         if from == self.row.position {
@@ -256,6 +264,11 @@ impl Machine {
     /// may have ended its transaction.
     pub(super) fn on_doubt(&mut self, row: Row) {
         self.doubt = Some(row);
+    }
+
+    /// The `write` of a batch with this row has failed, so its transaction is dropped.
+    pub(super) fn on_abandoned(&mut self, row: Row) {
+        self.abandoned = Some(row);
     }
 
     /// A batch of several records has failed, so none of them can be blamed yet.

@@ -58,7 +58,8 @@ pub(super) struct Partition {
     /// Makes the ids of this consumer's batches unique.
     nonce: AttemptId,
     batches: u64,
-    source: Arc<dyn Probe>,
+    /// Keeps the source among those that its monitor tries.
+    _source: Arc<dyn Probe>,
     database: Arc<dyn Peek>,
     handler_health: Arc<HandlerHealth>,
     /// The monitors run for as long as a term has them, and for an hour afterwards. A hold has none.
@@ -95,7 +96,7 @@ impl Partition {
             handler_health,
             nonce: AttemptId::random(),
             batches: 0,
-            source,
+            _source: source,
             database,
             has_given_evidence: false,
             has_given_up_doubt: false,
@@ -140,7 +141,7 @@ impl Partition {
         if let Some(monitor) = &self.source_monitor
             && result.as_ref().err().is_none_or(|error| error.is::<Gap>())
         {
-            monitor.on_answer_of(self.source.clone());
+            monitor.on_answer();
         }
         result.map_err(|error| source_failure(&error).into())
     }

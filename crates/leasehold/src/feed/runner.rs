@@ -127,11 +127,18 @@ where
         let row = own_statement(limit, self.database.load(&mut tx, &partition.key)).await?;
         own_commit(limit, D::commit(tx)).await?;
 
-        let batch = self.batch_in_doubt.take();
-        if let (Loaded::Committed, Some((work, records))) = (partition.on_loaded(row), batch) {
-            self.finish_batch(work, records).await?;
+        let position = row.position.clone();
+        match (partition.on_loaded(row), self.batch_in_doubt.take()) {
+            (Loaded::Committed, Some((work, records))) => self.finish_batch(work, records).await,
+            (Loaded::CommittedByHandler, _) => Err(Halt::Fatal(
+                format!(
+                    "`write` has sent COMMIT and has then failed, so the batch up to the offset {position} may be \
+                     incomplete; remove that COMMIT, and check the data"
+                )
+                .into(),
+            )),
+            _ => Ok(()),
         }
-        Ok(())
     }
 
     async fn write_row(&mut self, row: Row) -> Result<(), Halt> {
@@ -216,7 +223,10 @@ where
         let tx = Self::begin(self.opened.as_ref()).await?;
         let mut tx = Self::swap(&self.partition, &self.database, tx, &row).await?;
         let write = call("`write`", limit, async { self.handler.write(&mut tx, records, &mut work).await });
-        write.await.map_err(|error| failure(error_text(&*error)))?;
+        if let Err(error) = write.await {
+            self.partition.machine.on_abandoned(row);
+            return Err(failure(error_text(&*error)).into());
+        }
 
         if let Err(error) = commit(limit, D::commit(tx)).await {
             if error.is_unknown() {

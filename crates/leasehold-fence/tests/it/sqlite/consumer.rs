@@ -5,7 +5,7 @@ use leasehold::{
     feed::{Consumer, Handler, Record, Source},
 };
 use leasehold_fence::sqlite::{Database, Transaction};
-use leasehold_testkit::steps::until_answer;
+use leasehold_testkit::steps::{TTL, until_answer, within};
 use rusqlite::Connection;
 use tempfile::TempDir;
 
@@ -90,4 +90,22 @@ async fn an_operator_starts_a_feed_and_skips_a_record_whose_commit_is_refused() 
     let numbers: Vec<_> = (1..=100).filter(|n| *n != 62).map(|n: u32| n.to_string()).collect();
     until(&operator, "SELECT group_concat(n) FROM (SELECT n FROM copy ORDER BY rowid)", &numbers.join(","))
         .await;
+}
+
+struct CommitsEarly;
+
+impl Handler<Transaction, u32> for CommitsEarly {
+    async fn write(&self, tx: &mut Transaction, _: &[Record<u32>], (): &mut ()) -> Result<(), BoxError> {
+        Ok(tx.execute_batch("COMMIT; INSERT INTO missing VALUES (1)")?)
+    }
+}
+
+#[tokio::test]
+async fn a_handler_that_fails_after_its_own_commit_ends_the_consumer() {
+    let database = Database::new(Connection::open_in_memory().unwrap());
+    let node = Node::connect("memory:").await.unwrap();
+    let guard = node.lease("copy").ttl(TTL).acquire().await.unwrap();
+    let consumer = Consumer::new(guard.term().clone(), "copy", Hundred, database, CommitsEarly);
+    let error = within(consumer.batch(10).start_at_oldest().run()).await.unwrap_err().to_string();
+    assert!(error.contains("has sent COMMIT") && error.contains("offset 010"), "{error}");
 }
