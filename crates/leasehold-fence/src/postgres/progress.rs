@@ -20,8 +20,8 @@ pub(super) const TABLE: &str = include_str!("progress.sql");
 pub(crate) const HAS_PROGRESS_TABLE: &str =
     "SELECT pg_catalog.to_regclass($1 OPERATOR(pg_catalog.||) '.progress') IS NOT NULL";
 
-const COLUMNS: &str = "position, skip_to, error, failed_on, also_failed_on";
-const HAS_KEY: &str = "consumer OPERATOR(pg_catalog.=) $1 AND source OPERATOR(pg_catalog.=) $2";
+const COLUMNS: &str = Row::COLUMNS;
+const EQUALS: &str = "OPERATOR(pg_catalog.=)";
 
 /// Returns a statement that creates the table if the session may. A program without a consumer must not need it.
 pub(crate) fn create_progress_if_allowed(quoted_schema: &str) -> String {
@@ -29,10 +29,13 @@ pub(crate) fn create_progress_if_allowed(quoted_schema: &str) -> String {
 }
 
 /// Returns a statement that grants the rights of a consumer, if the schema has the table.
+///
+/// Another role's `install` may have added it. That must not break the owner's script, and a consumer names the
+/// right that it lacks.
 pub(super) fn grant(quoted_schema: &str, quoted_role: &str) -> String {
     unless(
         &format!("GRANT SELECT, INSERT, UPDATE ON {quoted_schema}.progress TO {quoted_role};"),
-        "undefined_table",
+        "undefined_table OR insufficient_privilege",
     )
 }
 
@@ -44,36 +47,35 @@ fn unless(statement: &str, conditions: &str) -> String {
 }
 
 pub(crate) fn peek(quoted_schema: &str) -> String {
-    format!("SELECT {COLUMNS} FROM {quoted_schema}.progress WHERE {HAS_KEY}")
+    format!(
+        "SELECT {COLUMNS} FROM {quoted_schema}.progress WHERE consumer {EQUALS} $1 AND source {EQUALS} $2"
+    )
 }
 
 /// Returns a query that finds no row if it has just created it.
+///
+/// It waits for an operator's open `UPDATE`. Without a timeout, the session of each attempt would go on waiting.
 pub(crate) fn load(quoted_schema: &str) -> String {
     format!(
-        "WITH new AS (INSERT INTO {quoted_schema}.progress (consumer, source) VALUES ($1, $2) ON CONFLICT DO NOTHING) {}",
+        "WITH new AS (INSERT INTO {quoted_schema}.progress (consumer, source) \
+           SELECT $1, $2 FROM pg_catalog.set_config('lock_timeout', '2s', true) ON CONFLICT DO NOTHING) {}",
         peek(quoted_schema)
     )
 }
 
-/// Returns a query that takes [`swap_values`], and returns a row if it has changed one.
-pub(crate) fn swap(quoted_schema: &str) -> String {
+/// Returns a query whose only value is `true` if it has replaced the row. Otherwise it must be rolled back.
+///
+/// An `UPDATE` would scan this small table, and so make all partitions conflict at `SERIALIZABLE`. Only a row that
+/// existed before has an `xmax`. The values are literals, because each batch sends this, and sqlx needs a second
+/// round trip for an unnamed statement with parameters.
+pub(crate) fn swap(quoted_schema: &str, key: &Key, from: &str, to: &Row) -> String {
+    let [consumer, source, from] = [key.consumer.as_str(), &key.source, from].map(quote_literal);
+    let values = to.values().map(|text| text.map_or_else(|| "NULL".to_owned(), quote_literal)).join(", ");
     format!(
-        "UPDATE {quoted_schema}.progress SET ({COLUMNS}, written_at) = ($4, $5, $6, $7, $8, pg_catalog.now()) \
-         WHERE {HAS_KEY} AND position OPERATOR(pg_catalog.=) $3 RETURNING 1"
+        "INSERT INTO {quoted_schema}.progress AS p (consumer, source) VALUES ({consumer}, {source}) \
+         ON CONFLICT (consumer, source) DO UPDATE SET ({COLUMNS}, written_at) = ({values}, pg_catalog.now()) \
+         WHERE p.position {EQUALS} {from} RETURNING NOT pg_catalog.xideq(p.xmax, '0')"
     )
-}
-
-pub(crate) fn swap_values<'a>(key: &'a Key, from: &'a str, to: &'a Row) -> [Option<&'a str>; 8] {
-    [
-        Some(&key.consumer),
-        Some(&key.source),
-        Some(from),
-        Some(&to.position),
-        to.skip_to.as_deref(),
-        to.error.as_deref(),
-        to.failed_on.as_deref(),
-        to.also_failed_on.as_deref(),
-    ]
 }
 
 /// Converts the error of one of these statements. Only a missing table or right is final.
@@ -115,8 +117,9 @@ impl<C: Send + 'static> Destination for Database<C> {
         from: &str,
         to: &Row,
     ) -> Result<bool, FencedError> {
-        let rows = self.query(tx.client(), &swap(&self.schema), &swap_values(key, from, to)).await?;
-        Ok(!rows.is_empty())
+        let rows = tx.client().query_typed(&swap(&self.schema, key, from, to), &[]).await;
+        let rows = rows.map_err(|error| self.progress_failure(&error))?;
+        rows.first().map_or(Ok(false), |row| row.try_get(0)).map_err(FencedError::failed)
     }
 
     async fn commit(tx: Transaction<C>) -> Result<(), FencedError> {
@@ -132,29 +135,17 @@ impl<C: Send + 'static> Destination for Database<C> {
 }
 
 impl<C> Database<C> {
-    async fn query(
-        &self,
-        client: &Client,
-        sql: &str,
-        values: &[Option<&str>],
-    ) -> Result<Vec<tokio_postgres::Row>, FencedError> {
-        let values: Vec<_> = values.iter().map(|value| (value as &(dyn ToSql + Sync), Type::TEXT)).collect();
-        let result = client.query_typed(sql, &values).await;
-        result.map_err(|error| failure(&self.schema, error.code(), &describe_error(&error)))
-    }
-
     async fn query_row(&self, client: &Client, sql: &str, key: &Key) -> Result<Option<Row>, FencedError> {
-        let rows = self.query(client, sql, &[Some(&key.consumer), Some(&key.source)]).await?;
-        rows.first().map(decode).transpose().map_err(FencedError::failed)
+        let values: [(&(dyn ToSql + Sync), Type); 2] =
+            [(&key.consumer, Type::TEXT), (&key.source, Type::TEXT)];
+        let rows = client.query_typed(sql, &values).await.map_err(|error| self.progress_failure(&error))?;
+        rows.first()
+            .map(|row| Row::decode(|index| row.try_get(index)))
+            .transpose()
+            .map_err(FencedError::failed)
     }
-}
 
-fn decode(row: &tokio_postgres::Row) -> Result<Row, tokio_postgres::Error> {
-    Ok(Row {
-        position: row.try_get(0)?,
-        skip_to: row.try_get(1)?,
-        error: row.try_get(2)?,
-        failed_on: row.try_get(3)?,
-        also_failed_on: row.try_get(4)?,
-    })
+    fn progress_failure(&self, error: &tokio_postgres::Error) -> FencedError {
+        failure(&self.schema, error.code(), &describe_error(error))
+    }
 }

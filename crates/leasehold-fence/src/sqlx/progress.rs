@@ -12,7 +12,7 @@ use leasehold_core::{
     FencedError,
     feed::destination::{Destination, Key, Row, UNDECIDED},
 };
-use sqlx::{AssertSqlSafe, Executor, PgConnection, Row as _, postgres::PgRow};
+use sqlx::{AssertSqlSafe, Executor, PgConnection, Row as _};
 
 impl Destination for Database {
     type Transaction = Transaction;
@@ -27,9 +27,9 @@ impl Destination for Database {
     }
 
     async fn swap(&self, tx: &mut Transaction, key: &Key, from: &str, to: &Row) -> Result<bool, FencedError> {
-        let rows =
-            self.query(tx, progress::swap(&self.schema), &progress::swap_values(key, from, to)).await?;
-        Ok(!rows.is_empty())
+        let rows = tx.fetch_all(AssertSqlSafe(progress::swap(&self.schema, key, from, to))).await;
+        let rows = rows.map_err(|error| self.progress_failure(&error))?;
+        rows.first().map_or(Ok(false), |row| row.try_get(0)).map_err(FencedError::failed)
     }
 
     async fn commit(tx: Transaction) -> Result<(), FencedError> {
@@ -46,35 +46,21 @@ impl Destination for Database {
 }
 
 impl Database {
-    async fn query(
-        &self,
-        connection: &mut PgConnection,
-        sql: String,
-        values: &[Option<&str>],
-    ) -> Result<Vec<PgRow>, FencedError> {
-        let query = values.iter().fold(statement(AssertSqlSafe(sql)), |query, value| query.bind(*value));
-        let result = connection.fetch_all(query).await;
-        result
-            .map_err(|error| progress::failure(&self.schema, code(&error).as_ref(), &describe_error(&error)))
-    }
-
     async fn query_row(
         &self,
         connection: &mut PgConnection,
         sql: String,
         key: &Key,
     ) -> Result<Option<Row>, FencedError> {
-        let rows = self.query(connection, sql, &[Some(&key.consumer), Some(&key.source)]).await?;
-        rows.first().map(decode).transpose().map_err(FencedError::failed)
+        let query = statement(AssertSqlSafe(sql)).bind(&key.consumer).bind(&key.source);
+        let rows = connection.fetch_all(query).await.map_err(|error| self.progress_failure(&error))?;
+        rows.first()
+            .map(|row| Row::decode(|index| row.try_get(index)))
+            .transpose()
+            .map_err(FencedError::failed)
     }
-}
 
-fn decode(row: &PgRow) -> sqlx::Result<Row> {
-    Ok(Row {
-        position: row.try_get(0)?,
-        skip_to: row.try_get(1)?,
-        error: row.try_get(2)?,
-        failed_on: row.try_get(3)?,
-        also_failed_on: row.try_get(4)?,
-    })
+    fn progress_failure(&self, error: &sqlx::Error) -> FencedError {
+        progress::failure(&self.schema, code(error).as_ref(), &describe_error(error))
+    }
 }
