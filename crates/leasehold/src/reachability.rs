@@ -59,6 +59,8 @@ const LASTING_FAILURE: Duration = Duration::from_secs(2);
 const FAILURE_EXPIRY: Duration = Duration::from_mins(2);
 /// Bounds the probes of an election or a group. Further names are not watched.
 const MAX_MONITORS: usize = 64;
+/// Bounds the sources that the monitor of a consumer keeps beside the one that it probes.
+const MAX_OTHER_SOURCES: usize = 8;
 
 /// [`Resource::probe`] without its types.
 pub(crate) trait Probe: Send + Sync {
@@ -102,7 +104,8 @@ struct MonitorTask {
 pub(crate) struct Monitor {
     /// The value that was opened last, because an earlier one may have a connection that is closed for good.
     resource: Mutex<Arc<dyn Probe>>,
-    other_sources: Mutex<VecDeque<Weak<dyn Probe>>>,
+    /// The sources that were opened or probed before that one.
+    other_sources: Mutex<VecDeque<Arc<dyn Probe>>>,
     /// Whether a request has succeeded since the last tick.
     has_answered: AtomicBool,
     /// Why this replica declines handoffs, even if it is fit.
@@ -193,15 +196,15 @@ impl Monitor {
         let previous = std::mem::replace(&mut *lock(&self.resource), resource);
         if previous.subject() == Subject::Source {
             let mut others = lock(&self.other_sources);
-            others.retain(|other| other.strong_count() > 0);
-            others.push_back(Arc::downgrade(&previous));
+            others.push_back(previous);
+            if others.len() > MAX_OTHER_SOURCES {
+                others.pop_front();
+            }
         }
     }
 
-    /// Turns to the next source that a term still reads, if there is one.
     fn try_other_source(&self) {
-        let next =
-            std::iter::from_fn(|| lock(&self.other_sources).pop_front()).find_map(|other| other.upgrade());
+        let next = lock(&self.other_sources).pop_front();
         if let Some(next) = next {
             self.replace_resource(next);
         }

@@ -2,8 +2,10 @@
 
 mod health;
 mod ledger;
+mod other_work;
 mod scripts;
 mod trees;
+mod withdrawals;
 
 use crate::{MS, SECOND, seeds, support::waits::with_faults};
 use leasehold::{BoxError, Tree};

@@ -105,7 +105,7 @@ where
     /// Starts at the oldest record if no offset is stored.
     ///
     /// By default, a feed that has records stalls in that case, because a new name, a deleted row or the wrong
-    /// database would apply all of them again. Use this in tests, and if the handler is idempotent.
+    /// database would apply all of them again. An empty feed starts by itself, even if it once had records. Use this in tests, and if the handler is idempotent.
     pub const fn start_at_oldest(mut self) -> Self {
         self.settings.starts_at_oldest = true;
         self
@@ -113,6 +113,10 @@ where
 
     /// Consumes until the term is [asked to stop](Term::quiescing). It then finishes its batch, and returns.
     /// From then on, that request cannot be withdrawn, so other work of the term stops too.
+    ///
+    /// Return its result from your worker, so that an error ends the term. In an actor, use
+    /// [`spawn_linked`](Self::spawn_linked) instead, because a [`Worker`](crate::Worker) gets the request to stop
+    /// as a message.
     ///
     /// It sends [heartbeats](Term::heartbeat), except during a batch and while it waits for the database.
     ///
@@ -164,7 +168,7 @@ async fn wait(term: &Term, mut pause: Duration) {
     }
     while !pause.is_zero() {
         let part = pause.min(HEARTBEAT_INTERVAL);
-        if timeout(part, term.quiescing()).await.is_ok() {
+        if term.work.quiesce.is_pending() || timeout(part, term.work.quiesce.next_change()).await.is_ok() {
             return;
         }
         term.heartbeat();

@@ -50,6 +50,8 @@ pub trait Handler<Tx: Send, Value: Sync, Work: Default + Send = ()>: Send + Sync
     /// It runs before the first batch, and again whenever anything but this consumer has moved the offset. That
     /// may be backwards, and the result of a warm-up may be ahead of the database too. So compare or reload,
     /// and do not only catch up. A failure stalls the partition, and the call is repeated.
+    ///
+    /// Like [`write`](Self::write), it holds a connection, and so must not wait for an actor that needs one.
     fn resume(
         &mut self,
         tx: &mut Tx,

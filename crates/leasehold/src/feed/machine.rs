@@ -7,7 +7,7 @@
 //!    doubt, so the row then says whether that has happened.
 //! 3. If anything else has moved the position, the handler resumes before it gets another record.
 //! 4. A row without a position starts by itself only in an empty feed, where no record can be applied twice.
-//!    Once it has stalled, it waits for an operator even if the feed is trimmed until it is empty.
+//!    Once it has stalled, or has lost a position, it waits for an operator even if the feed is empty.
 //! 5. After a failed batch, the next has one record (`batch_size`). So all records before a bad one are
 //!    committed.
 //! 6. Any other failure is repeated, after pauses that grow to 5 s. From the third in a row, the partition is
@@ -73,6 +73,8 @@ pub(super) struct Machine {
     row: Row,
     /// When the database last confirmed the position. `None` if the row must be loaded.
     confirmed_at: Option<Instant>,
+    /// Whether the row had a position earlier in this term.
+    has_had_position: bool,
     /// Whether the handler's memory belongs to the position.
     is_resumed: bool,
     /// The row that a commit without an answer may have stored.
@@ -101,6 +103,7 @@ impl Machine {
             poll: settings.poll,
             row: Row::at(UNDECIDED),
             confirmed_at: None,
+            has_had_position: false,
             is_resumed: false,
             doubt: None,
             abandoned: None,
@@ -160,9 +163,9 @@ impl Machine {
         now - self.progressed_at
     }
 
-    /// Returns whether an operator was asked to choose the start.
+    /// Returns whether an operator must choose the start, because records may have been trimmed meanwhile.
     pub(super) fn awaits_start(&self) -> bool {
-        self.stored_cause() == Some(Cause::Start)
+        self.has_had_position || self.stored_cause() == Some(Cause::Start)
     }
 
     fn stored_cause(&self) -> Option<Cause> {
@@ -204,6 +207,7 @@ impl Machine {
         }
         let from = std::mem::replace(&mut self.row, row).position;
         self.confirmed_at = Some(now);
+        self.has_had_position |= from != UNDECIDED;
         if from == self.row.position {
             return Loaded::AsExpected;
         }

@@ -58,8 +58,6 @@ pub(super) struct Partition {
     /// Makes the ids of this consumer's batches unique.
     nonce: AttemptId,
     batches: u64,
-    /// Keeps the source among those that its monitor tries.
-    _source: Arc<dyn Probe>,
     database: Arc<dyn Peek>,
     handler_health: Arc<HandlerHealth>,
     /// The monitors run for as long as a term has them, and for an hour afterwards. A hold has none.
@@ -91,12 +89,11 @@ impl Partition {
             stop: StopRequest::of(&term),
             machine: Machine::new(term.replica().to_string(), &settings, Instant::now()),
             telemetry: Telemetry::new(&term, mark_of(name), &key.source),
-            source_monitor: term.monitor(&source_mark, source.clone()),
+            source_monitor: term.monitor(&source_mark, source),
             _handler_monitor: term.monitor(&handler_mark, handler_health.clone()),
             handler_health,
             nonce: AttemptId::random(),
             batches: 0,
-            _source: source,
             database,
             has_given_evidence: false,
             has_given_up_doubt: false,

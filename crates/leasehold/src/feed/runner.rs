@@ -161,7 +161,7 @@ where
         } else if self.partition.settings.starts_at_oldest {
             OLDEST.to_owned()
         } else {
-            let error = "this consumer has no offset in the feed, which was not empty at its start";
+            let error = "this consumer has no offset in the feed, which is not new";
             return Err(Failure::new(Cause::Start, error).into());
         };
         self.write_row(Row::at(position)).await

@@ -124,11 +124,21 @@ impl Quiesce {
         request.observe().is_some()
     }
 
-    /// Like [`is_asked`](Self::is_asked), for work that ends if the result is `true`. Other work of the term could
-    /// otherwise confirm a withdrawal, and the term would go on without this part.
+    /// Like [`is_asked`](Self::is_asked), for one part of a worker, which ends if the result is `true`.
+    ///
+    /// The parts must end or go on together. So the request is then final. And one that another part has seen
+    /// still counts after its withdrawal, because that part may have ended. Under guards, each part has an owner
+    /// that starts it again.
     pub(crate) fn accept(&self) -> bool {
         let mut request = lock(&self.request);
-        request.confirm_resume();
+        if request.survives_kill {
+            request.confirm_resume();
+            return request.observe().is_some();
+        }
+        if request.resumed_tx.is_some() {
+            request.within.get_or_insert(Duration::ZERO);
+            self.change.notify_waiters();
+        }
         request.is_accepted = request.observe().is_some();
         request.is_accepted
     }

@@ -234,6 +234,33 @@ fn partitions_that_nobody_can_read_move_nothing() {
     });
 }
 
+/// The replica is cut off, hands its shards over, and is mended. One partition stays down for everybody.
+#[test]
+#[ignore = "takes long"]
+fn a_mended_replica_gets_shards_although_a_partition_is_down() {
+    run(seeds(2), async |cluster| {
+        let ledger = Ledger::new(cluster);
+        let shared = ledger.clone();
+        let main = async move |replica: Replica| {
+            let ledger = shared.clone();
+            let work = move |shard, term| ledger.consumer(shard, term).poll(2 * SECOND).run();
+            Ok(replica.node.shards("feed", 6).lead(work).await?)
+        };
+        cluster.start(2, main).await;
+        sleep(MINUTE).await;
+        let own =
+            || Vec::from_iter(ledger.holders().into_iter().filter(|one| one.1 == "r1").map(|one| one.0));
+        let down = own()[0];
+        ledger.state().unreadable = vec![down];
+        ledger.state().cut_off_from_source.insert("r1".into());
+        sleep(MINUTE).await;
+        ledger.state().cut_off_from_source.clear();
+        sleep(2 * MINUTE).await;
+        assert!(!own().is_empty(), "{:?}", ledger.holders());
+        Ok(())
+    });
+}
+
 /// The next holder must keep the shard until the comparison with it is complete.
 #[test]
 #[ignore = "takes long"]

@@ -3,15 +3,11 @@
 use super::ledger::{Ledger, NAME};
 use crate::{MS, SECOND, seeds};
 use leasehold::{
-    BoxError, Term,
+    BoxError,
     feed::{Consumer, Handler, Record, Source},
 };
 use leasehold_test_cluster::{Cluster, Replica, TestTransaction, extension::cut_off_database, run};
-use std::{
-    collections::BTreeMap,
-    sync::{Arc, Mutex},
-    time::Duration,
-};
+use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
 /// Enough for three failures, the longest pause, and some slow commits.
@@ -166,47 +162,6 @@ fn an_undecided_start_outlasts_the_retention_of_its_records() {
         sleep(20 * SECOND).await;
         let row = (ledger.database.position(NAME, "0"), ledger.database.stall(NAME, "0"));
         assert!(row.1.is_some(), "five records were passed over: {row:?}");
-        Ok(())
-    });
-}
-
-/// The quiet consumer returns at the request. The busy one must not confirm its withdrawal.
-#[test]
-fn both_consumers_of_a_worker_go_on_after_a_withdrawn_stop() {
-    run(seeds(1), async |cluster| {
-        let ledger = Ledger::new(cluster);
-        let elections = Arc::new(Mutex::new(BTreeMap::new()));
-        let (shared, handles) = (ledger.clone(), elections.clone());
-        let main = async move |replica: Replica| {
-            let ledger = shared.clone();
-            let work = move |term: Term| {
-                let (busy, quiet) = (ledger.consumer(0, term.clone()), ledger.consumer(1, term));
-                async move { tokio::try_join!(busy.run(), quiet.run()).map(drop) }
-            };
-            let election = Arc::new(replica.node.election("feed").lead(work).await?);
-            handles.lock().unwrap().insert(replica.node.replica().to_string(), election);
-            Ok(())
-        };
-        cluster.start(2, main).await;
-        ledger.until_started().await;
-        let holder = ledger.holders()[&0].clone();
-        let leader = elections.lock().unwrap().remove(&holder).unwrap();
-        let successor = elections.lock().unwrap().pop_first().unwrap().1;
-
-        ledger.state().delay = 5 * SECOND;
-        ledger.produce_in(0);
-        sleep(SECOND).await;
-        let withdrawal = async {
-            sleep(2 * SECOND).await;
-            successor.decline("its disk is full");
-        };
-        let (handover, ()) =
-            tokio::join!(leader.hand_off(leasehold::handoff::To::Anyone, 20 * SECOND, "a test"), withdrawal);
-        ledger.state().delay = Duration::ZERO;
-        ledger.produce(1);
-        let result = ledger.until_complete(SETTLE).await;
-        let row = ledger.database.stall(NAME, "1");
-        assert!(result.is_ok(), "{result:?}, row {row:?}, {} {handover:?}", ledger.state().terms.len());
         Ok(())
     });
 }

@@ -65,6 +65,7 @@ fn a_deleted_row_needs_a_new_start() {
     let (mut machine, now) = running();
     machine.on_loaded(Row::at(UNDECIDED), now);
     assert_eq!(machine.next_step(now), Step::Start);
+    assert!(machine.awaits_start(), "I36: the feed may have been trimmed until it is empty");
     machine.on_written(Row::at(OLDEST));
     assert_eq!((machine.next_step(now), machine.offset()), (Step::Resume, None));
 }
