@@ -284,6 +284,12 @@ impl Batch {
         events.split_off(..length as usize)
     }
 
+    /// Returns whether the batch has an empty event, with which the leader reports a gap to all keys.
+    pub(crate) fn has_gap(&self) -> bool {
+        let mut rest = &self.events[..];
+        std::iter::from_fn(|| Self::next_event(&mut rest)).any(<[u8]>::is_empty)
+    }
+
     /// Drops the leading skips, and splits off the events that follow, until they have at least `bytes` or
     /// are no longer consecutive. Returns `None` if no event is left.
     pub(crate) fn split(&mut self, bytes: usize) -> Option<BatchPart> {

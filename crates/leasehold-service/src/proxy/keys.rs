@@ -2,8 +2,8 @@
 //!
 //! A stream begins with the current filter, and sends each change to the leader, which confirms it. A new
 //! subscriber waits for that confirmation, because the leader drops its events until then. It ignores the
-//! batches that an earlier filter has passed, or it would see some events of that time, and miss others without
-//! a gap.
+//! events that an earlier filter has passed, or it would see some events of that time, and miss others without
+//! a gap. It does get the gaps among them.
 
 use crate::{
     keyed::key_prefix,

@@ -307,6 +307,9 @@ impl<T: DeserializeOwned + Send + 'static> Subscription<T> {
                 let (fence, batch) = item?;
                 if self.key_guard.as_ref().is_none_or(|key_guard| key_guard.is_applied_to(&batch)) {
                     self.current = CurrentBatch { fence, batch, offset: 0 };
+                } else if batch.has_gap() {
+                    // A shard whose entities have moved says so only once, and then stays silent.
+                    return Poll::Ready(Err(Gap::LeaderLost));
                 }
                 continue;
             }

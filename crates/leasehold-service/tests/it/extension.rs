@@ -1,10 +1,10 @@
-//! Hints and holds, which entities use.
+//! Hints, holds and retirement, which entities use.
 
 use crate::{
     cluster::{Cluster, MINUTE, ProxiedPort, SECOND},
     counter::Counter,
 };
-use futures_util::future::BoxFuture;
+use futures_util::{FutureExt, future::BoxFuture};
 use leasehold::{
     BoxError,
     extension::{Handler, Input},
@@ -12,7 +12,7 @@ use leasehold::{
     shards::Layout,
 };
 use leasehold_service::{
-    Network, Transport,
+    Gap, Network, Reason, Transport,
     extension::{self, Header, Hints, KeyedCall, KeyedHandler},
 };
 use leasehold_testkit::{
@@ -21,6 +21,7 @@ use leasehold_testkit::{
 };
 use std::{
     future::{pending, ready},
+    pin::pin,
     sync::Arc,
     time::Duration,
 };
@@ -102,4 +103,40 @@ async fn a_hold_keeps_a_stopping_term_open_for_at_most_its_time_to_drain() {
         let _ = tokio::join!(node.shutdown(MINUTE), meanwhile);
         assert_eq!(began.elapsed().as_secs(), stops_after);
     }
+}
+
+#[tokio::test]
+async fn a_shard_that_retires_before_it_confirms_a_new_key_gives_that_key_a_gap() {
+    let (cluster, port) = (Cluster::new(), ProxiedPort::new().await);
+    let node = cluster.node("a").await;
+    let network = Network::builder(&node, Transport::loopback()).listen(port.listen);
+    let network = network.advertise(port.proxy.addr()).start().await.unwrap();
+    let (sender, mut terms) = mpsc::unbounded_channel();
+    let (_fit, unfit) = watch::channel(None);
+    let make = move |_, _, outlet| sender.send(outlet).map(|()| Arc::new(Idle) as _).unwrap();
+    let shards = node.shards("group", 1).settle(Duration::ZERO);
+    let _shards = extension::serve::<Counter>(&network, shards, unfit, make).await.unwrap();
+    let outlet = within(terms.recv()).await.unwrap();
+
+    let caller =
+        Network::builder(&cluster.node("caller").await, Transport::loopback()).start().await.unwrap();
+    let proxy =
+        extension::entities::<Counter>(&caller, "group", 1).unwrap().shard(0).unwrap().timeout(MINUTE);
+    let mut ada = extension::subscribe(&proxy, "ada").await.unwrap();
+
+    // Bob's probe is answered before those that follow it on the same connection.
+    let mut bob = pin!(extension::subscribe(&proxy, "bob"));
+    assert!(bob.as_mut().now_or_never().is_none());
+    for key in ["eve", "joe"] {
+        drop(extension::subscribe(&proxy, key).await.unwrap());
+    }
+    // The filter with his key is still on its way when the shard retires.
+    port.proxy.hold(Direction::Up);
+    assert!(bob.as_mut().now_or_never().is_none());
+    outlet.retire(Reason::Malformed("the entities have moved".into()));
+    assert_eq!(within(ada.recv()).await, Err(Gap::LeaderLost));
+    port.proxy.heal();
+
+    let mut bob = within(bob).await.unwrap();
+    assert_eq!(within(bob.recv()).await, Err(Gap::LeaderLost), "I13");
 }
