@@ -193,6 +193,9 @@ impl Network {
     /// children. Only then is the root asked to stop, and [`Term::quiescing`] resolves. The root gets no
     /// [notices](ServiceMessage::notice).
     ///
+    /// So a handler of the root must not wait for `quiescing`. A call must not wait for the progress of a
+    /// [consumer](leasehold::feed::Consumer) either, which begins no batch during the whole stop.
+    ///
     /// # Errors
     /// Like [`serve_actor`](Self::serve_actor).
     pub async fn serve_tree<A, F>(&self, election: ElectionBuilder, make: F) -> Result<Election, NetworkError>
