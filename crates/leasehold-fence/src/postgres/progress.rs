@@ -21,6 +21,9 @@ pub(crate) const HAS_PROGRESS_TABLE: &str =
     "SELECT pg_catalog.to_regclass($1 OPERATOR(pg_catalog.||) '.progress') IS NOT NULL";
 
 const COLUMNS: &str = Row::COLUMNS;
+/// How long a statement waits for a row that an operator's open transaction has locked. It keeps a connection of
+/// the pool meanwhile, which all other partitions need too.
+const LOCK_TIMEOUT: &str = "500ms";
 const EQUALS: &str = "OPERATOR(pg_catalog.=)";
 
 /// Returns a statement that creates the table if the session may. A program without a consumer must not need it.
@@ -53,28 +56,29 @@ pub(crate) fn peek(quoted_schema: &str) -> String {
 }
 
 /// Returns a query that finds no row if it has just created it.
-///
-/// It waits for an operator's open `UPDATE`. Without a timeout, the session of each attempt would go on waiting.
 pub(crate) fn load(quoted_schema: &str) -> String {
     format!(
         "WITH new AS (INSERT INTO {quoted_schema}.progress (consumer, source) \
-           SELECT $1, $2 FROM pg_catalog.set_config('lock_timeout', '2s', true) ON CONFLICT DO NOTHING) {}",
+           SELECT $1, $2 FROM pg_catalog.set_config('lock_timeout', '{LOCK_TIMEOUT}', true) ON CONFLICT DO NOTHING) {}",
         peek(quoted_schema)
     )
 }
 
-/// Returns a query whose only value is `true` if it has replaced the row. Otherwise it must be rolled back.
+/// Returns a query whose first value is `true` if it has replaced the row. Otherwise it must be rolled back.
 ///
 /// An `UPDATE` would scan this small table, and so make all partitions conflict at `SERIALIZABLE`. Only a row that
 /// existed before has an `xmax`. The values are literals, because each batch sends this, and sqlx needs a second
-/// round trip for an unnamed statement with parameters.
+/// round trip for an unnamed statement with parameters. The handler gets the session's own lock timeout back.
 pub(crate) fn swap(quoted_schema: &str, key: &Key, from: &str, to: &Row) -> String {
     let [consumer, source, from] = [key.consumer.as_str(), &key.source, from].map(quote_literal);
     let values = to.values().map(|text| text.map_or_else(|| "NULL".to_owned(), quote_literal)).join(", ");
     format!(
-        "INSERT INTO {quoted_schema}.progress AS p (consumer, source) VALUES ({consumer}, {source}) \
+        "WITH own AS MATERIALIZED (SELECT pg_catalog.current_setting('lock_timeout') AS timeout) \
+         INSERT INTO {quoted_schema}.progress AS p (consumer, source) SELECT {consumer}, {source} \
+         FROM own, pg_catalog.set_config('lock_timeout', '{LOCK_TIMEOUT}', own.timeout IS NOT NULL) \
          ON CONFLICT (consumer, source) DO UPDATE SET ({COLUMNS}, written_at) = ({values}, pg_catalog.now()) \
-         WHERE p.position {EQUALS} {from} RETURNING NOT pg_catalog.xideq(p.xmax, '0')"
+         WHERE p.position {EQUALS} {from} \
+         RETURNING NOT pg_catalog.xideq(p.xmax, '0'), pg_catalog.set_config('lock_timeout', (SELECT timeout FROM own), true)"
     )
 }
 
@@ -92,6 +96,11 @@ pub(crate) fn failure(quoted_schema: &str, code: Option<&SqlState>, message: &st
         }
         Some(&SqlState::INSUFFICIENT_PRIVILEGE) => {
             format!("GRANT SELECT, INSERT, UPDATE ON {quoted_schema}.progress TO this role")
+        }
+        Some(&SqlState::LOCK_NOT_AVAILABLE) => {
+            return FencedError::unknown(format!(
+                "another transaction has locked its row in {quoted_schema}.progress; commit it, or roll it back"
+            ));
         }
         _ => return FencedError::unknown(message.to_owned()),
     };

@@ -42,7 +42,7 @@ type Answer = (String, u64, u64, String, String, String, Vec<(String, Fields)>);
 /// An offset is `ID#N` for the N-th entry that was ever added, or `ID#?` while N is unknown. Redis does not
 /// record trims, and only that number shows whether one has removed unread entries. As a position, you may also
 /// store a bare `ID`, or a time in milliseconds. The consumer goes on after it, and checks for no gap there.
-/// A time that is more than a day ahead is refused.
+/// A time that is more than a day ahead, or before September 2001, is taken for a mistake, and stalls the partition.
 ///
 /// # Gaps
 /// A read returns a [`Gap`] if the stream was trimmed past the offset, is gone, or has lost its end, as in a
@@ -151,15 +151,12 @@ impl<C: ConnectionLike + Clone + Send + Sync + 'static> Source for Stream<C> {
             return Ok(Vec::new());
         }
 
-        if after.is_far_in_future() && summary.as_ref().is_none_or(|summary| after.id > summary.last) {
-            let message = format!(
-                "the offset {text} of the stream {} is in the future; a time has milliseconds",
-                self.key
-            );
+        let has_own_entry = entries.first().is_some_and(|entry| entry.id == after.id);
+        if let Some(mistake) = after.find_mistake(summary.as_ref(), has_own_entry) {
+            let message =
+                format!("the offset {text} of the stream {} {mistake}; a time has milliseconds", self.key);
             return Err(Gap::new(message, None).into());
         }
-
-        let has_own_entry = entries.first().is_some_and(|entry| entry.id == after.id);
         let mut offset = self.check(after, summary.as_ref(), has_own_entry).map_err(|what| {
             Gap::new(format!("the stream {} {what} {text}", self.key), Some(after.id.to_string()))
         })?;

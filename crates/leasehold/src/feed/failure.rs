@@ -85,7 +85,9 @@ impl Failure {
     /// Returns the description and the remedy of a stall.
     pub(super) fn explain(&self) -> String {
         let remedy = match self.cause {
-            Cause::Record => "; mend the cause, or skip the record with SET position = skip_to",
+            Cause::Record => {
+                "; mend the cause, or, if the record itself is bad, drop it with SET position = skip_to"
+            }
             Cause::Gap if self.skip_to.is_some() => {
                 "; if this is the right feed, accept the loss with SET position = skip_to"
             }

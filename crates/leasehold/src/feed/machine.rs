@@ -212,7 +212,7 @@ impl Machine {
             return Loaded::AsExpected;
         }
         self.is_resumed = false;
-        if from == UNDECIDED && self.stall.is_none() {
+        if from == UNDECIDED {
             self.on_first_position();
             return Loaded::AsExpected;
         }
@@ -223,7 +223,9 @@ impl Machine {
     /// If the last term has stalled in its handler, one failure confirms that. Its replica waits for this verdict,
     /// and a fault that all replicas share may end soon.
     fn on_first_position(&mut self) {
-        self.failures = 0;
+        self.clear_stall();
+        // Any other stall in the row may still hold.
+        self.is_report_due = self.stored_cause() == Some(Cause::Start);
         if self.stored_cause().is_some_and(Cause::is_handler) {
             self.failures = STALL_AFTER - 1;
             self.batch_size.on_failure(1);

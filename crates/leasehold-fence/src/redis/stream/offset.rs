@@ -8,6 +8,10 @@ use std::{
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
+/// A time in seconds, or one that lacks a digit, is below this.
+const MIN_MILLIS: u64 = 1_000_000_000_000;
+const MAX_TIME_AHEAD: Duration = Duration::from_hours(24);
+
 /// The id of an entry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Id {
@@ -74,12 +78,21 @@ impl Offset {
         Some(Self { id: Id::parse(id)?, count })
     }
 
-    /// Returns whether an operator has chosen a time that is more than a day ahead, as one in microseconds is. All
-    /// entries up to it would be skipped.
-    pub(super) fn is_far_in_future(self) -> bool {
-        let is_far =
-            |time: SystemTime| time.elapsed().is_err_and(|ahead| ahead.duration() > Duration::from_hours(24));
-        self.count == Count::Unchecked && self.id.time().is_none_or(is_far)
+    /// Returns why an operator's offset is probably a mistake, such as a time in another unit. It would skip all
+    /// entries, or repeat all.
+    pub(super) fn find_mistake(self, stream: Option<&Summary>, has_own_entry: bool) -> Option<&'static str> {
+        if self.count != Count::Unchecked || has_own_entry {
+            return None;
+        }
+        let last = stream.map_or(Id::ZERO, |stream| stream.last);
+        let is_far = |time: SystemTime| time.elapsed().is_err_and(|ahead| ahead.duration() > MAX_TIME_AHEAD);
+        if self.id > last && self.id.time().is_none_or(is_far) {
+            return Some("is in the future");
+        }
+        if (1..MIN_MILLIS).contains(&self.id.millis) && last.millis >= MIN_MILLIS {
+            return Some("is before the year 2002");
+        }
+        None
     }
 
     pub(super) fn end_of(stream: Option<&Summary>) -> Self {

@@ -61,6 +61,17 @@ fn the_handler_resumes_after_a_conflict_even_if_the_position_is_back() {
 }
 
 #[test]
+fn the_first_position_is_no_move_even_after_failures() {
+    let now = Instant::now();
+    let mut machine = Machine::new("a".into(), &Settings::default(), now);
+    for _ in 0..STALL_AFTER {
+        machine.on_failure(Failure::new(Cause::Database, "the row is locked"));
+    }
+    assert_eq!(machine.on_loaded(Row::at("5"), now), Loaded::AsExpected);
+    assert!(machine.stall().is_none());
+}
+
+#[test]
 fn a_deleted_row_needs_a_new_start() {
     let (mut machine, now) = running();
     machine.on_loaded(Row::at(UNDECIDED), now);

@@ -4,7 +4,7 @@ use super::stage::{STALLED, Stage};
 use crate::postgres::support::{Adapter, server};
 use leasehold_core::sync::lock;
 use leasehold_fence::postgres::{Identifier, grants_sql, marks_sql};
-use leasehold_testkit::run_cases;
+use leasehold_testkit::{run_cases, steps::eventually};
 
 const SKIP: &str = "UPDATE leasehold.progress SET position = skip_to WHERE source = 'events:0'";
 const ERROR: &str = "SELECT error FROM leasehold.progress WHERE source = 'events:0'";
@@ -18,6 +18,7 @@ async fn every_stall_has_a_remedy(adapter: Adapter) {
         a_bad_record_stalls_its_shard_until_it_is_skipped(stage().await),
         a_trim_beyond_the_offset_stalls_until_it_is_accepted(stage().await),
         a_start_is_chosen_and_a_rewind_applies_all_again(stage().await),
+        an_open_transaction_holds_up_only_the_rows_that_it_has_locked(stage().await),
     );
 }
 
@@ -122,4 +123,22 @@ async fn the_offsets_are_in_the_schema_of_the_marks(stage: Stage<'_>) {
     stage.streams.add(0..1, 3).await;
     stage.assert_copied().await;
     assert!(worker.peek(0).await.unwrap().position.ends_with("#3"));
+}
+
+/// More rows are locked than the pool has connections. The handler keeps its session's own lock timeout.
+async fn an_open_transaction_holds_up_only_the_rows_that_it_has_locked(stage: Stage<'_>) {
+    stage.server.sql("ALTER ROLE app SET lock_timeout = '9min'");
+    stage.server.sql("ALTER TABLE entry ADD lock_timeout text DEFAULT current_setting('lock_timeout')");
+    let worker = stage.worker();
+    let _running = stage.start(&worker, 12).await;
+    let mut operator = stage.server.session();
+    operator.sql("BEGIN; SELECT FROM leasehold.progress WHERE source <> 'events:0' FOR UPDATE").await;
+    stage.streams.add(1..12, 1).await;
+    eventually("the locked shards give up, and try again", async || worker.prepared().len() > 2 * 11).await;
+    stage.streams.add(0..1, 3).await;
+    stage.server.until("SELECT count(*) FROM entry", "3").await;
+
+    operator.sql("ROLLBACK").await;
+    stage.assert_copied().await;
+    assert_eq!(stage.server.sql("SELECT DISTINCT lock_timeout FROM entry"), "9min");
 }

@@ -14,7 +14,7 @@ const REST: &str = "40-0#4 50-0#5";
 
 /// A name, the changes to a stream with the entries 10 to 50, an offset, and what follows it. `ADD` takes the
 /// times of new entries. The other commands get the key as their first argument.
-const STATES: [(&str, &str, Option<&str>, &str); 30] = [
+const STATES: [(&str, &str, Option<&str>, &str); 32] = [
     ("untouched", "", THIRD, REST),
     ("a bare id", "", Some("30-0"), "40-0#? 50-0#5"),
     ("a time", "", Some("35"), "40-0#? 50-0#5"),
@@ -23,6 +23,18 @@ const STATES: [(&str, &str, Option<&str>, &str); 30] = [
         "",
         Some("1767225600000000"),
         "gap: the offset 1767225600000000 of the stream events is in the future; a time has milliseconds",
+    ),
+    (
+        "a time in seconds",
+        "ADD 1767225600000",
+        Some("1767225600"),
+        "gap: the offset 1767225600 of the stream events is before the year 2002; a time has milliseconds",
+    ),
+    (
+        "an id of the user's own, before those of Redis",
+        "ADD 1767225600000",
+        Some("50-0"),
+        "1767225600000-0#6",
     ),
     ("nonsense", "", Some("x"), NONSENSE),
     ("trimmed up to the offset", "XTRIM MAXLEN 2", THIRD, REST),
