@@ -224,7 +224,8 @@ pub enum Gap {
     /// The subscriber fell behind by more than the [buffer](crate::NetworkBuilder::event_buffer_bytes).
     #[error("events are missing, because the subscriber fell behind")]
     Lagged,
-    /// The last events of a leader could not be read. This is reported when the next leader is reached.
+    /// The last events of a leader could not be read, or its worker has failed or was killed, perhaps between a
+    /// commit and its event. This is reported when the next leader is reached.
     ///
     /// Subscribers also get this gap if no leader was reached for 30 s, if the store or the database was
     /// restored, or if the entities have moved to another group.

@@ -193,6 +193,9 @@ pub(crate) enum ProbeMode {
 pub(crate) struct TermInfo {
     /// The holder and the fencing token of the previous term, if they are known.
     pub(crate) predecessor: Option<(ReplicaId, Fence)>,
+    /// Whether the previous worker has failed or was killed, and so may have left events unpublished.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) follows_failure: bool,
     /// The sequence number that the term's next event will get.
     pub(crate) next_event: u64,
     /// The number of shards in the group, if the lease is a shard.

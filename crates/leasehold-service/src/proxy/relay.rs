@@ -329,7 +329,7 @@ impl Reader {
         if !self.progress.is_same_term(route) {
             let is_direct_successor =
                 route.info.predecessor == Some((self.progress.replica.clone(), self.progress.fence));
-            if !(is_direct_successor && self.progress.is_complete) {
+            if !(is_direct_successor && self.progress.is_complete) || route.info.follows_failure {
                 self.push_gap(Gap::LeaderLost);
             }
             self.progress = TermProgress::of(route, 0);

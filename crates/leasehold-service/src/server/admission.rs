@@ -74,6 +74,7 @@ pub(crate) struct Admission {
     /// The leader and the fencing token of the previous term, if they are known.
     predecessor: Option<(ReplicaId, Fence)>,
     follows_handoff: bool,
+    follows_failure: bool,
     /// When callers and subscribers could first find the term.
     opened_at: OnceLock<Instant>,
     trace: TraceContext,
@@ -100,6 +101,7 @@ impl Admission {
             requests,
             predecessor: term.predecessor().ended().map(|ended| (ended.replica.clone(), ended.fence)),
             follows_handoff: term.predecessor().end_reason() == EndReason::HandedOff,
+            follows_failure: !term.predecessor().work().is_finished(),
             opened_at: if settings.adapter.has_actor { OnceLock::new() } else { Instant::now().into() },
             trace: term.trace().clone(),
         });
@@ -136,6 +138,8 @@ impl Admission {
         }
         Ok(TermInfo {
             predecessor: self.predecessor.clone(),
+            // A term of entities knows whether it leaves events unpublished, and reports that gap itself.
+            follows_failure: self.follows_failure && self.handler.get().is_none(),
             next_event: self.events.end(),
             shards: self.line.settings.layout.as_ref().map(Layout::count),
             trace: self.trace.traceparent().map(|parent| parent.to_string()),

@@ -2,7 +2,10 @@
 
 use crate::{
     cluster::{Cluster, MINUTE, SECOND, proxy},
-    counter::{Request::Burst, add},
+    counter::{
+        Request::{Burst, Fail},
+        add,
+    },
 };
 use leasehold::{
     Stopped,
@@ -133,6 +136,22 @@ async fn a_slow_subscriber_gets_a_gap_and_then_all_that_is_left_and_slows_nobody
     a.proxy.call(Burst(400)).await.unwrap();
     assert_eq!(next(&mut remote).await, Err(Gap::Lagged));
     expect(&mut remote, 801..=900).await;
+}
+
+/// It may have failed between a commit and its event.
+#[tokio::test(start_paused = true)]
+async fn a_failed_worker_is_a_gap_after_its_last_event() {
+    let cluster = Cluster::new();
+    let a = cluster.replica("a").await;
+    let b = cluster.replica("b").await;
+    let mut events = b.proxy.subscribe().await.unwrap();
+    a.proxy.call(Burst(10)).await.unwrap();
+    a.proxy.call(Fail).await.unwrap_err();
+    expect(&mut events, 1..=10).await;
+    assert_eq!(next(&mut events).await, Err(Gap::LeaderLost), "I13");
+
+    b.proxy.call(add("after")).await.unwrap();
+    assert!(next(&mut events).await.is_ok());
 }
 
 #[tokio::test(start_paused = true)]
