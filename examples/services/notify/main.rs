@@ -240,7 +240,7 @@ async fn events<S>(app: State<App<S>>, Path(user): Path<String>) -> HttpResult<R
     Ok(Sse::new(events.take_until(app.stopping.clone())).keep_alive(sse::KeepAlive::new()).into_response())
 }
 
-/// Refuses what the database or a subscription would refuse later, because a bad record stalls its partition.
+/// Refuses what the database or `publish_to` would refuse later, because a bad record stalls its partition.
 fn validate(names: &[&str], body: &str) -> HttpResult<()> {
     let is_name = |name: &str| (1..=64).contains(&name.len()) && name.bytes().all(|b| b.is_ascii_graphic());
     if !names.iter().all(|name| is_name(name)) {
@@ -298,9 +298,10 @@ async fn serve<S: Storage>(replica: Replica, storage: S) -> Result {
 #[tokio::main]
 async fn main() -> Result {
     let replica = Replica::from_env(NAME).await?;
-    match (env::var("DATABASE_URL"), env::var("REDIS_URL")) {
-        (Ok(database), Ok(redis)) => serve(replica, Postgres::connect(&database, &redis).await?).await,
-        (Err(_), Err(_)) => serve(replica, Sqlite::open("notify.db".as_ref())?).await,
-        _ => Err("set both DATABASE_URL and REDIS_URL, or neither".into()),
+    // A replica with a lease store of its own would fight the others for their database.
+    match ["DATABASE_URL", "REDIS_URL", "LEASEHOLD_STORE"].map(env::var) {
+        [Ok(database), Ok(redis), Ok(_)] => serve(replica, Postgres::connect(&database, &redis).await?).await,
+        [Err(_), Err(_), _] => serve(replica, Sqlite::open("notify.db".as_ref())?).await,
+        _ => Err("DATABASE_URL and REDIS_URL need each other, and LEASEHOLD_STORE".into()),
     }
 }

@@ -27,11 +27,14 @@ pub(crate) struct Postgres {
 
 impl Postgres {
     pub(crate) async fn connect(database_url: &str, redis_url: &str) -> Result<Self> {
-        let pool = PgPool::connect(database_url).await?;
+        // With a wrong address, the replica must not become ready, or a deploy would replace all others.
+        let mut redis = Connection::from_url(redis_url)?;
+        redis::cmd("PING").exec_async(&mut redis).await.map_err(|error| format!("Redis: {error}"))?;
+        let pool = PgPool::connect(database_url).await.map_err(|error| format!("PostgreSQL: {error}"))?;
         raw_sql(TABLES).execute(&pool).await?;
         let database = Database::new(pool.clone());
         database.install().await?; // the tables of fencing tokens and offsets
-        Ok(Self { redis: Connection::from_url(redis_url)?, pool, database })
+        Ok(Self { redis, pool, database })
     }
 }
 
