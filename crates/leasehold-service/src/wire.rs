@@ -20,6 +20,7 @@
 pub(crate) mod filter;
 pub(crate) mod liveness;
 pub(crate) mod outbox;
+pub(crate) mod prefix;
 pub(crate) mod stream;
 mod window;
 

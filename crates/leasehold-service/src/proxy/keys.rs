@@ -6,9 +6,8 @@
 //! a gap. It does get the gaps among them.
 
 use crate::{
-    keyed::key_prefix,
     lock,
-    wire::{Batch, filter::KeyFilter},
+    wire::{Batch, filter::KeyFilter, prefix::key_prefix},
 };
 use std::{
     collections::HashMap,

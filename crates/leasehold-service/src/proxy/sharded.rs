@@ -11,8 +11,8 @@ use super::{
     target::{Settings, Target},
 };
 use crate::{
-    NetworkError, Protocol, Reason, TARGET, keyed::MAX_NAME_BYTES, limits::Limits, lock, method::Descriptor,
-    successor,
+    NetworkError, Protocol, Reason, TARGET, limits::Limits, lock, method::Descriptor, successor,
+    wire::prefix::MAX_NAME_BYTES,
 };
 use leasehold::{LeaseName, shards::Layout};
 use std::{

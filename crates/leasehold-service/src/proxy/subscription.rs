@@ -14,9 +14,11 @@ use super::{
 };
 use crate::{
     Gap, TARGET,
-    keyed::{is_mark_of, key_prefix, split_key},
     ring::Cursor,
-    wire::{self, Batch},
+    wire::{
+        self, Batch,
+        prefix::{is_mark_of, key_prefix, split_key},
+    },
 };
 use futures_util::{FutureExt, Stream, future::BoxFuture};
 use leasehold::{

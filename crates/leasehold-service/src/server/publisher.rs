@@ -7,9 +7,9 @@
 use super::admission::Admission;
 use crate::{
     Protocol, PublishError, Reason,
-    keyed::{KeyedHandler, Position, check_name, key_prefix},
+    keyed::{KeyedHandler, Position, check_name},
     ring::Amount,
-    wire,
+    wire::{self, prefix::key_prefix},
 };
 use bytes::Bytes;
 use std::{

@@ -5,9 +5,8 @@
 
 use super::admission::Admission;
 use crate::{
-    keyed::split_key,
     ring::{Cursor, Entry, OVERHEAD},
-    wire::{BATCH_BYTES, Batch, filter::KeyFilter},
+    wire::{BATCH_BYTES, Batch, filter::KeyFilter, prefix::split_key},
 };
 use bytes::Bytes;
 use futures_util::{

@@ -4,7 +4,7 @@
 //! number of processes, and not with that of subscribers. The filter is a Bloom filter with one hash: it has a
 //! fixed size, and passes a few other keys too, which each subscriber then drops.
 
-use crate::keyed::{MARK_SUFFIX, split_key};
+use super::prefix::{MARK_SUFFIX, split_key};
 use bytes::Bytes;
 
 /// The size of a filter. With 1,000 keys, about 6% of the other keys pass. It must fit into a header.
@@ -56,7 +56,7 @@ impl KeyFilter {
 #[test]
 fn the_bit_of_a_key_is_stable_and_passes_its_events_and_marks() {
     assert_eq!(KeyFilter::bit_of(br#""ada""#), 9_297);
-    let prefix = crate::keyed::key_prefix;
+    let prefix = super::super::prefix::key_prefix;
     for key in ["ada", "\"", "\\", r"a\u0000"] {
         let mut filter = KeyFilter::empty();
         let event = [&prefix(key)[..], b"1"].concat();
