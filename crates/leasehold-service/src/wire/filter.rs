@@ -56,7 +56,7 @@ impl KeyFilter {
 #[test]
 fn the_bit_of_a_key_is_stable_and_passes_its_events_and_marks() {
     assert_eq!(KeyFilter::bit_of(br#""ada""#), 9_297);
-    let prefix = super::super::prefix::key_prefix;
+    let prefix = super::prefix::key_prefix;
     for key in ["ada", "\"", "\\", r"a\u0000"] {
         let mut filter = KeyFilter::empty();
         let event = [&prefix(key)[..], b"1"].concat();
