@@ -114,7 +114,8 @@ async fn measure(table: &mut Table, cores: &Cores) -> Result<()> {
 impl Bench {
     /// Starts at the oldest records, and returns how many a second are written once all shards are at work.
     async fn turn(&self, side: Side) -> Result<f64> {
-        self.postgres.sql("TRUNCATE entry, progress, leasehold.progress");
+        // This must not block the thread, which still has to roll back the transactions of the last turn.
+        self.postgres.session().sql("TRUNCATE entry, progress, leasehold.progress").await;
         let guards = (0..SHARDS).map(|shard| self.node.lease(format!("ledger/{shard}")).ttl(TTL).acquire());
         let guards = try_join_all(guards).await?;
         let mut workers = tokio::task::JoinSet::new();
