@@ -46,6 +46,8 @@ mod doubt;
 mod entry;
 mod error;
 mod findings;
+#[doc(hidden)]
+pub mod head;
 mod layout;
 #[doc(hidden)]
 pub mod link;
@@ -185,6 +187,40 @@ pub trait Driver: Send + Sync + fmt::Debug + 'static {
         _groups: &[&str],
     ) -> impl Future<Output = Result<Option<Listed>, DriverError>> + Send {
         std::future::ready(Ok(None))
+    }
+
+    /// Returns whether [`delete_and_wake`](Self::delete_and_wake) sends wake-ups, and subscriptions receive
+    /// them. If not, which is the default, no waiter sleeps. This must not send a request.
+    #[doc(hidden)]
+    fn can_wake(&self) -> bool {
+        false
+    }
+
+    /// Lists the [head](mod@head) of a group of candidates for this many nodes, which is at least one. The
+    /// default lists the whole group.
+    #[doc(hidden)]
+    fn head(
+        &self,
+        group: &str,
+        _nodes: usize,
+    ) -> impl Future<Output = Result<head::Head, DriverError>> + Send {
+        let entries = self.list(Collection::Candidate, Selection::Group(group));
+        async { Ok(head::Head { entries: entries.await?, cut: None }) }
+    }
+
+    /// Removes candidates, whatever their versions. Each comes with a number of nodes. If a labelled one stood
+    /// before the end of the remaining [head](mod@head) for that number, the nodes of this head are woken.
+    /// The default only removes.
+    #[doc(hidden)]
+    fn delete_and_wake(
+        &self,
+        leavers: &[(Key, usize)],
+    ) -> impl Future<Output = Result<(), DriverError>> + Send {
+        async move {
+            let swaps: Vec<_> =
+                leavers.iter().map(|(key, _)| Swap::delete(key.clone(), Condition::Always)).collect();
+            self.compare_and_swap(&swaps).await.into_iter().try_for_each(|result| result.map(drop))
+        }
     }
 
     /// Removes the tombstones and other remains of deleted entries. The default does nothing.

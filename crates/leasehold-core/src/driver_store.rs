@@ -14,6 +14,7 @@
 //! ├─ gate         a lock that keeps other writers out of a resource
 //! └─ shared_gates lets the callers of one process share a gate
 //! candidates      the candidates for each lease
+//! └─ sleepers     the wake-ups of those that are far back
 //! ledgers         the slots of each schedule that have run
 //! messages        messages between replicas
 //! subscriber      one task that feeds the store's changes to all watches and inboxes of this process
@@ -40,6 +41,7 @@ mod overlap;
 mod prune;
 mod shared_gates;
 mod sharing;
+mod sleepers;
 mod subscriber;
 mod sweep;
 
@@ -55,6 +57,7 @@ use futures_util::TryStreamExt;
 use name_locks::NameLocks;
 use overlap::Overlaps;
 use shared_gates::SharedGates;
+use sleepers::Sleepers;
 use std::{
     fmt,
     panic::AssertUnwindSafe,
@@ -95,6 +98,7 @@ struct Shared {
     sharer_locks: NameLocks,
     /// The renewals of shared leases that are in flight.
     overlaps: Overlaps,
+    sleepers: Sleepers,
     no_floor: NoFloor,
     /// Whether [`Shared::announce_marks`] has succeeded.
     has_announced_marks: AtomicBool,
@@ -167,6 +171,7 @@ impl ErasedStore {
             gates: SharedGates::default(),
             sharer_locks: NameLocks::default(),
             overlaps: Overlaps::default(),
+            sleepers: Sleepers::new(),
             no_floor: NoFloor::default(),
             has_announced_marks: AtomicBool::new(false),
         });

@@ -17,13 +17,16 @@
 //!   so the holder stops first, and a successor waits longer than the ttl.
 
 mod entries;
+mod line;
 mod subscription;
 
 pub use subscription::MemorySubscription;
 
 use crate::{
     Capabilities, Clock, Durability, Finding, LeaseName, Reach, ReplicaId, Severity, TokioClock,
-    driver::{Collection, Driver, DriverError, Found, Key, Listed, Selection, Swap, Swapped},
+    driver::{
+        Collection, Condition, Driver, DriverError, Found, Key, Listed, Selection, Swap, Swapped, head::Head,
+    },
     driver_store::DriverStore,
     lease::Lease,
     sync::lock,
@@ -163,6 +166,26 @@ impl Driver for MemoryDriver {
     async fn list(&self, collection: Collection, selection: Selection<'_>) -> Result<Listed, DriverError> {
         let entries = self.entries().list(collection, selection);
         Ok(entries.into_iter().map(|(key, entry)| (key, Ok(entry))).collect())
+    }
+
+    fn can_wake(&self) -> bool {
+        true
+    }
+
+    async fn head(&self, group: &str, nodes: usize) -> Result<Head, DriverError> {
+        Ok(line::head(&self.entries().list(Collection::Candidate, Selection::Group(group)), nodes))
+    }
+
+    async fn delete_and_wake(&self, leavers: &[(Key, usize)]) -> Result<(), DriverError> {
+        let mut entries = self.entries();
+        for (key, nodes) in leavers {
+            let roster = entries.list(Collection::Candidate, Selection::Group(&key.group));
+            entries.compare_and_swap(&Swap::delete(key.clone(), Condition::Always));
+            for wake_up in line::wake_ups(&roster, key, *nodes) {
+                entries.notify(&wake_up);
+            }
+        }
+        Ok(())
     }
 
     async fn subscribe(&self) -> Result<MemorySubscription, DriverError> {

@@ -4,6 +4,8 @@
 //! notifications that it does not need, but never has to listen to a thousand channels. Each channel has an
 //! advisory lock, which shows whether anyone listens: see [`statements`](crate::statements).
 //!
+//! Wake-ups have a thousand channels of their own, because each hold of a large fleet sends several.
+//!
 //! A change is published only if a process of leasehold listens, because PostgreSQL serializes the commits of
 //! transactions that notify. So another program's `LISTEN` does not see all changes. Renewals are never
 //! published. A release or a message waits for up to 200 ms until its notification is sent, because its
@@ -11,13 +13,16 @@
 
 use crate::config::Schema;
 use leasehold_core::{
-    driver::{Collection, Entry, Event, Key, Liveness, Topic},
+    driver::{Collection, Entry, Event, Key, Liveness, Topic, head::WAKE_UP_PREFIX},
     format::checksum,
 };
 use std::{ops::Range, time::Duration};
 
 /// The number of channels that leases and messages each have.
 const CHANNELS_PER_COLLECTION: i32 = 32;
+/// The number of a channel for wake-ups is this digit, followed by the first digits of the address.
+pub(crate) const WAKE_UP_DIGIT: &str = "1";
+pub(crate) const ADDRESS_DIGITS: usize = 3;
 /// The longest payload that is sent, safely below PostgreSQL's limit of 8,000 bytes.
 const MAX_PAYLOAD_BYTES: usize = 7_900;
 /// The fields of a payload, one on each line: collection, group, item, version, session, remaining
@@ -26,6 +31,11 @@ const PAYLOAD_FIELDS: usize = 7;
 
 /// Returns the channel on which changes of an entry are announced, if there is one.
 pub(crate) fn for_group(collection: Collection, group: &str) -> Option<i32> {
+    if collection == Collection::Message
+        && let Some(channel) = for_wake_ups(group)
+    {
+        return Some(channel);
+    }
     let first_channel = match collection {
         Collection::Lease => 0,
         Collection::Message => CHANNELS_PER_COLLECTION,
@@ -34,6 +44,11 @@ pub(crate) fn for_group(collection: Collection, group: &str) -> Option<i32> {
         }
     };
     Some(first_channel + (checksum(group) % CHANNELS_PER_COLLECTION.unsigned_abs()).cast_signed())
+}
+
+fn for_wake_ups(group: &str) -> Option<i32> {
+    let digits = group.strip_prefix(WAKE_UP_PREFIX)?.get(..ADDRESS_DIGITS)?;
+    [WAKE_UP_DIGIT, digits].concat().parse().ok()
 }
 
 /// Returns the channels that cover a topic.
@@ -49,7 +64,12 @@ pub(crate) fn for_topic(topic: &Topic) -> Range<i32> {
 
 /// Returns the name of a channel: at most 63 bytes, because the server truncates longer ones.
 pub(crate) fn name(schema: &Schema, channel: i32) -> String {
-    format!("leasehold_{schema}_{channel}")
+    format!("{}{channel}", name_prefix(schema))
+}
+
+/// Returns what precedes the number in the name of a channel.
+pub(crate) fn name_prefix(schema: &Schema) -> String {
+    format!("leasehold_{schema}_")
 }
 
 /// Returns the first key of the channels' advisory locks. The second key is the number of the channel.
@@ -115,6 +135,8 @@ mod tests {
     #[test]
     fn longest_channel_name_fits_identifier_limit() {
         let schema = Schema::new(&"s".repeat(48)).unwrap();
-        assert!(name(&schema, 2 * CHANNELS_PER_COLLECTION - 1).len() <= 63);
+        let last_channel = for_group(Collection::Message, "wake~99999999").unwrap();
+        assert!(last_channel >= 2 * CHANNELS_PER_COLLECTION);
+        assert!(name(&schema, last_channel).len() <= 63);
     }
 }

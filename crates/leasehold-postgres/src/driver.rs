@@ -7,6 +7,7 @@
 use crate::{
     PostgresSubscription,
     batch::{Get, List},
+    channel,
     config::Config,
     connection::Values,
     diagnose,
@@ -23,7 +24,10 @@ use leasehold_core::{
     BootClock, Capabilities, Clock, DriverStore, Durability, Finding, Moment, Reach, StoreErrorKind,
     driver::{
         Collection, Condition, Connect, Driver, DriverError, Found, Key, Listed, Pages, Selection, Swap,
-        Swapped, Write, link::Limits, page_size, pages_by_cursor,
+        Swapped, Write,
+        head::{Cut, Head},
+        link::Limits,
+        page_size, pages_by_cursor,
     },
 };
 use std::{
@@ -47,6 +51,9 @@ const POLLING_LATENCY: Duration = Duration::from_secs(1);
 // Listings append these two columns to those that `StoredEntry::read` parses.
 const NAME_COLUMN: usize = 7;
 const ITEM_COLUMN: usize = 8;
+// The head of a roster has two more.
+const CUT_RANK_COLUMN: usize = 9;
+const OMITTED_COLUMN: usize = 10;
 
 /// A store that keeps leases in a PostgreSQL database. See [`PostgresDriver`] for the connections that it
 /// opens.
@@ -218,6 +225,10 @@ impl PostgresDriver {
     }
 }
 
+fn to_sql_count(count: usize) -> i64 {
+    i64::try_from(count).unwrap_or(i64::MAX)
+}
+
 /// Removes expired entries. A failure is only logged, because reads ignore such entries anyway.
 async fn sweep(pool: &Arc<Pool>) {
     let expiring_collections: Vec<&str> = Collection::ALL
@@ -317,6 +328,36 @@ impl Driver for PostgresDriver {
             let next = page.get(size - 1).map(|(last, _)| Some(last.clone()));
             Ok((page, next))
         })
+    }
+
+    fn can_wake(&self) -> bool {
+        self.pool.server.has_notifications()
+    }
+
+    async fn head(&self, group: &str, nodes: usize) -> Result<Head, DriverError> {
+        let sent_at = BootClock.now();
+        let rows =
+            self.query_rows(&self.pool.server.statements.head, &[&group, &to_sql_count(nodes)]).await?;
+        let entries = self.parse_entries(Collection::Candidate, &rows, sent_at)?;
+        let Some(row) = rows.first() else { return Ok(Head { entries, cut: None }) };
+        let rank: Option<String> = row.try_get(CUT_RANK_COLUMN).map_err(Fault::from)?;
+        let omitted: i64 = row.try_get(OMITTED_COLUMN).map_err(Fault::from)?;
+        Ok(Head { entries, cut: rank.map(|rank| Cut { rank, omitted: omitted as usize }) })
+    }
+
+    async fn delete_and_wake(&self, leavers: &[(Key, usize)]) -> Result<(), DriverError> {
+        let Keys { names, items, .. } = leavers.iter().map(|(key, _)| key).collect();
+        let nodes: Vec<_> = leavers.iter().map(|(_, nodes)| to_sql_count(*nodes)).collect();
+        let prefix = channel::name_prefix(self.pool.server.config.schema());
+        let statement = &self.pool.server.statements.delete_and_wake;
+        match self.pool.query_blocking(statement, &[&names, &items, &nodes, &prefix]).await {
+            Err(error) if !error.is_unknown() => {}
+            result => return result.map(drop),
+        }
+        // The server may have refused only the notifications, for example because their queue is full.
+        let swaps: Vec<_> =
+            leavers.iter().map(|(key, _)| Swap::delete(key.clone(), Condition::Always)).collect();
+        self.compare_and_swap(&swaps).await.into_iter().try_for_each(|result| result.map(drop))
     }
 
     async fn subscribe(&self) -> Result<PostgresSubscription, DriverError> {

@@ -4,6 +4,8 @@
 //! An entry is *live* if it has not expired and its session, if it has one, has not ended. A *session* is an
 //! advisory lock that the writing process holds for as long as it runs.
 
+mod head;
+
 use crate::{channel, config::Schema, error::LOCK_TIMEOUT};
 use tokio_postgres::types::Type;
 
@@ -139,6 +141,12 @@ pub(crate) struct Statements {
     pub(crate) list_groups: Statement,
     /// Lists the entries of collection `$1` whose name starts with `$2`, oldest first.
     pub(crate) list_prefix: Statement,
+    /// Lists the head of the roster `$1` for `$2` nodes, oldest first. Two further columns have the rank at
+    /// which it was cut, or null, and the number of entries that were left out.
+    pub(crate) head: Statement,
+    /// Removes candidates, and wakes the heads of their rosters. `$1` to `$3` are arrays of names, items and
+    /// numbers of nodes, and `$4` is the prefix of the names of channels.
+    pub(crate) delete_and_wake: Statement,
     /// Reads up to `$4` entries after the name `$2` and the item `$3`, or from that name on if `$3` is null.
     pub(crate) page: Statement,
     /// Overwrites an entry that has not changed since it was read. Returns the new version, and whether there
@@ -207,6 +215,8 @@ impl Statements {
             list_group: prepared(builder.list_group()),
             list_groups: prepared(builder.list_groups()),
             list_prefix: prepared(builder.list_prefix()),
+            head: prepared(builder.head()),
+            delete_and_wake: prepared(builder.delete_and_wake()),
             page: builder.page(),
             replace: prepared(builder.replace()),
             // The SQL is the same, so the two share one prepared statement.

@@ -7,8 +7,10 @@
 //! The keys may be *sharded* over several servers, by a Cluster or by a proxy. A script then reaches only the
 //! keys of one lease, so the client *probes* for shards before it combines the entries of several leases.
 //!
-//! This file reads and lists entries. `swap` changes them, and `layout` checks and migrates their layout.
+//! This file reads and lists entries. `swap` changes them, `head` serves sleeping waiters, and `layout`
+//! checks and migrates their layout.
 
+mod head;
 mod layout;
 mod swap;
 
@@ -30,12 +32,20 @@ use leasehold_core::{
     BootClock, Capabilities, Clock, Durability, Finding, Moment, Reach, StoreErrorKind,
     driver::{
         Collection, Connect, Driver, DriverError, Found, Key, Listed, Liveness, Pages, Selection, Swap,
-        Swapped, Write, link::Limits, pages_by_keys, renewal_patience,
+        Swapped, Write, head::Head, link::Limits, pages_by_keys, renewal_patience,
     },
     format,
 };
 use redis::{Cmd, FromRedisValue, RedisError, Value};
-use std::{collections::BTreeMap, fmt, sync::Arc, time::Duration};
+use std::{
+    collections::BTreeMap,
+    fmt,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
+};
 
 /// The maximum number of entries in one script call. The server does nothing else while a script runs.
 const MAX_ENTRIES_PER_SCRIPT: usize = 250;
@@ -67,10 +77,15 @@ pub struct RedisDriver {
     /// Whether the store was migrated from layout 1. Processes that use that layout may still be running, and
     /// must be locked out of each lease.
     is_migrated: bool,
+    /// False while the server refuses the test messages of a subscription.
+    may_publish: Arc<AtomicBool>,
 }
 
 /// The result of reading one entry.
 type ReadResult = Result<Option<StoredEntry>, DriverError>;
+
+/// A field of a hash, which may be unreadable.
+type Field = (Key, Result<StoredEntry, DriverError>);
 
 /// The kinds of change. Each has its own script.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -112,7 +127,15 @@ impl RedisDriver {
         // Replication is asynchronous: a replica that takes over may lack the latest changes.
         capabilities.failover_may_lose = true;
         capabilities.wake_up = NOTIFICATION_LATENCY;
-        Ok(Self { session: Session::new(client.clone()), client, address, capabilities, is_migrated: false })
+        let may_publish = Arc::new(AtomicBool::new(true));
+        Ok(Self {
+            session: Session::new(client.clone()),
+            client,
+            address,
+            capabilities,
+            is_migrated: false,
+            may_publish,
+        })
     }
 
     /// Records the server's time, with which each script begins its answer, and returns the rest.
@@ -351,21 +374,28 @@ impl RedisDriver {
 
         let mut entries = Vec::new();
         for (group, fields) in groups.iter().zip(hashes) {
-            let Value::Array(fields) = fields else { return Err(StoreErrorKind::Other.into()) };
-            let mut fields = fields.into_iter();
-            while let (Some(Value::BulkString(item)), Some(value)) = (fields.next(), fields.next()) {
-                let key = Key { item: String::from_utf8_lossy(&item).into(), ..group.clone() };
-                match self.parse_entry(&key, value, server_time) {
-                    Ok(None) => {}
-                    Ok(Some(stored)) => entries.push((stored.origin, key, Ok(stored.entry))),
-                    Err(error) => entries.push((String::new(), key, Err(error))),
-                }
+            entries.extend(self.parse_fields(group, fields, server_time)?);
+        }
+        Ok(in_order_of_creation(entries))
+    }
+
+    /// Parses the fields of one hash, and leaves out those that have expired.
+    fn parse_fields(
+        &self,
+        group: &Key,
+        fields: Value,
+        server_time: ServerTime,
+    ) -> Result<Vec<Field>, DriverError> {
+        let Value::Array(fields) = fields else { return Err(StoreErrorKind::Other.into()) };
+        let mut fields = fields.into_iter();
+        let mut entries = Vec::new();
+        while let (Some(Value::BulkString(item)), Some(value)) = (fields.next(), fields.next()) {
+            let key = Key { item: String::from_utf8_lossy(&item).into(), ..group.clone() };
+            if let Some(stored) = self.parse_entry(&key, value, server_time).transpose() {
+                entries.push((key, stored));
             }
         }
-
-        // The origin of a field is the time of its creation. Unreadable entries have none, and sort first.
-        entries.sort_by(|(a, ..), (b, ..)| a.cmp(b));
-        Ok(entries.into_iter().map(|(_, key, entry)| (key, entry)).collect())
+        Ok(entries)
     }
 
     async fn get_field(&self, key: &Key) -> Found {
@@ -617,8 +647,20 @@ impl Driver for RedisDriver {
         }
     }
 
+    fn can_wake(&self) -> bool {
+        self.may_publish.load(Ordering::Relaxed)
+    }
+
+    async fn head(&self, group: &str, nodes: usize) -> Result<Head, DriverError> {
+        self.read_head(group, nodes).await.map_err(|error| error.with_unknown(false))
+    }
+
+    async fn delete_and_wake(&self, leavers: &[(Key, usize)]) -> Result<(), DriverError> {
+        self.remove_leavers(leavers).await
+    }
+
     async fn subscribe(&self) -> Result<RedisSubscription, DriverError> {
-        RedisSubscription::open(&self.client, self.session.id()).await
+        RedisSubscription::open(&self.client, self.session.id(), self.may_publish.clone()).await
     }
 
     async fn diagnose(&self) -> Result<Vec<Finding>, DriverError> {
@@ -627,6 +669,15 @@ impl Driver for RedisDriver {
         findings.sort_by_key(|finding| std::cmp::Reverse(finding.severity));
         Ok(findings)
     }
+}
+
+/// Sorts fields by their origin, which is the time of their creation. Unreadable ones have none, and sort first.
+fn in_order_of_creation(mut fields: Vec<Field>) -> Listed {
+    fn origin((_, stored): &Field) -> Option<&str> {
+        stored.as_ref().ok().map(|stored| stored.origin.as_str())
+    }
+    fields.sort_by(|a, b| origin(a).cmp(&origin(b)));
+    fields.into_iter().map(|(key, stored)| (key, stored.map(|stored| stored.entry))).collect()
 }
 
 /// Whether one script can make both changes: extensions with the same ttl, or expiring entries of one group.

@@ -17,13 +17,14 @@
 //! leasehold:layout                   string   the layout version
 //! leasehold:session:ID               channel  subscribed as long as a process lives
 //! leasehold:{ID}:ended               channel  announces that the process with this session has ended
+//! leasehold:{wake~ADDRESS}:message   channel  wake-ups of the waiters of one process
 //! leasehold:{ID}:echo                channel  test messages that a subscription sends to itself
 //! ```
 //!
 //! Changes of a lease, and messages, are published on a channel that is named like their key. In a database
 //! other than 0, these channels and `ended` have the suffix `:DATABASE`.
 
-use leasehold_core::driver::{Collection, Key};
+use leasehold_core::driver::{Collection, Key, head::WAKE_UP_PREFIX};
 use percent_encoding::{AsciiSet, percent_decode_str, utf8_percent_encode};
 use std::sync::Arc;
 
@@ -98,6 +99,12 @@ impl Names {
     /// Returns the channel on which an entry is published; `None` if it is the same as its key.
     pub(crate) fn channel(&self, key: &Key) -> Option<String> {
         if self.channel_suffix.is_empty() { None } else { Some(self.key(key) + &self.channel_suffix) }
+    }
+
+    /// Returns what precedes and what follows the address in the channel of a wake-up, which is that of a
+    /// message.
+    pub(crate) fn around_wake_up_address(&self) -> [String; 2] {
+        [format!("{}{{{WAKE_UP_PREFIX}", self.prefix), format!("}}:message{}", self.channel_suffix)]
     }
 
     /// Returns the channel that shows whether a process is alive.

@@ -44,6 +44,22 @@ script!(EXTEND, "scripts/extend.lua", None, Access::Write);
 // one, unless it has changed since it was read.
 script!(MIGRATE, "scripts/migrate.lua", None, Access::Write);
 
+/// Defines a script for the head of a roster, preceded by the helpers in `entry.lua` and `line.lua`.
+macro_rules! roster_script {
+    ($name:ident, $file:literal, $access:expr) => {
+        pub(crate) static $name: LazyLock<Script> = LazyLock::new(|| {
+            let text = concat!(
+                include_str!("scripts/entry.lua"),
+                include_str!("scripts/line.lua"),
+                include_str!($file)
+            );
+            Script::new(text, None, $access)
+        });
+    };
+}
+roster_script!(HEAD, "scripts/head.lua", Access::Read);
+roster_script!(WAKE, "scripts/wake.lua", Access::Write);
+
 /// The script that runs a batch. It contains the batchable scripts as functions, whose order must match their
 /// `batch_index`.
 static BATCH: LazyLock<Script> = LazyLock::new(|| {

@@ -22,7 +22,15 @@ use redis::{
     Msg, RedisError, Value,
     aio::{PubSubSink, PubSubStream},
 };
-use std::{collections::VecDeque, fmt, time::Duration};
+use std::{
+    collections::VecDeque,
+    fmt,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
+};
 use tokio::time::timeout;
 
 /// The number of channels in one request. The server does nothing else while it handles it.
@@ -44,11 +52,17 @@ pub struct RedisSubscription {
     /// Whether all leases are watched on a server that refuses patterns. Each check then reports missed
     /// events, so that the leases are read again.
     polls_leases: bool,
+    /// Tells the driver whether the server accepts the test message.
+    may_publish: Arc<AtomicBool>,
 }
 
 impl RedisSubscription {
     /// Opens the subscription. `session` is this process's own session, which is never polled.
-    pub(crate) async fn open(client: &Client, session: &SessionId) -> Result<Self, DriverError> {
+    pub(crate) async fn open(
+        client: &Client,
+        session: &SessionId,
+        may_publish: Arc<AtomicBool>,
+    ) -> Result<Self, DriverError> {
         let (connection, server) = client.listen().await?;
         let (sink, stream) = connection.split();
         let session_polls = Polls::new(client.clone(), session.clone());
@@ -61,6 +75,7 @@ impl RedisSubscription {
             echo_channel: None,
             session_polls,
             polls_leases: false,
+            may_publish,
         };
 
         let echo = client.names().echo_channel(session);
@@ -130,18 +145,17 @@ impl RedisSubscription {
     }
 
     /// Parses a published entry, which in [`Collection::Message`] is preceded by a line with its key's
-    /// `item`. If parsing fails, the event only names the key, and the listener reads the entry itself.
+    /// `item`. If parsing fails, the event only names the key, and the listener reads the entry itself. A
+    /// wake-up has no entry.
     fn parse_event(&self, key: Key, payload: &[u8]) -> Event {
         let (item, text) = match payload.iter().position(|byte| *byte == b'\n') {
             Some(end) if key.collection == Collection::Message => (&payload[..end], &payload[end + 1..]),
             _ => (&payload[..0], payload),
         };
         let stored = self.client.clock().time().and_then(|now| StoredEntry::read(text, now));
+        let key = Key { item: String::from_utf8_lossy(item).into(), ..key };
         match stored {
-            Some(stored) => {
-                let item = String::from_utf8_lossy(item).into();
-                Event::Changed(Key { item, ..key }, stored.entry)
-            }
+            Some(stored) => Event::Changed(key, stored.entry),
             None => Event::Touched(key),
         }
     }
@@ -178,8 +192,12 @@ impl RedisSubscription {
     async fn test_connection(&mut self) -> Result<(), DriverError> {
         if let Some(echo) = &self.echo_channel {
             // `PUBLISH` uses another connection. If it fails, this one is tested by the ping below.
-            let is_published = self.client.execute(redis::cmd("PUBLISH").arg(echo).arg("")).await.is_ok();
-            if is_published {
+            let published = self.client.execute(redis::cmd("PUBLISH").arg(echo).arg("")).await;
+            let is_refused = published.as_ref().is_err_and(|error| {
+                !error.is_unknown() && matches!(error.kind(), StoreErrorKind::Denied | StoreErrorKind::Other)
+            });
+            self.may_publish.store(!is_refused, Ordering::Relaxed);
+            if published.is_ok() {
                 let response_timeout = self.response_timeout();
                 return match timeout(response_timeout, self.read_echo()).await {
                     Ok(result) => result,

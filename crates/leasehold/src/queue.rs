@@ -17,6 +17,7 @@
 //! | `place` | what is known about one lease |
 //! | `roster` | who is ahead |
 //! | `reads` | how old the last read of the roster or the lease is |
+//! | `sleep` | when a queue that is far back stops watching |
 //! | `window` | how long this node needs to take a free lease |
 //! | `hints` | roster entries that delay requests and stand for no waiter |
 //! | `seats` | which shared holds use one seat, and when that is released |
@@ -62,6 +63,7 @@ mod reads;
 mod roster;
 mod runner;
 mod seats;
+mod sleep;
 mod small_map;
 mod ticket;
 mod turns;

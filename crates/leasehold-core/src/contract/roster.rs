@@ -1,7 +1,10 @@
 //! The *roster* of a lease: an ordered list of its candidates, whose entries expire in the store.
 
+mod head;
 mod hint;
 
+#[doc(hidden)]
+pub use head::{NODES_AWAKE, QueuePrefix, RosterHead, Tail, WakeUp, WakeUps};
 #[doc(hidden)]
 pub use hint::{Barrier, LULL_TTL};
 

@@ -49,7 +49,7 @@ use crate::{
     StoreError, StoreErrorKind, TraceContext, Verb, Watch, WorkEnd,
     lease::Raised,
     listing::{Paged, PruneOptions, Pruned, Rosters},
-    roster::Barrier,
+    roster::{Barrier, RosterHead, WakeUps},
     schedule::Ledgers,
 };
 use futures_util::{future::join_all, stream};
@@ -459,6 +459,46 @@ pub trait Roster: Send + Sync + 'static {
             Ok(rosters)
         })
     }
+
+    /// Returns whether the store can wake sleeping waiters. If so, it implements the next four methods. This
+    /// sends no request.
+    #[doc(hidden)]
+    fn can_wake(&self) -> bool {
+        false
+    }
+
+    /// Like [`candidates`](Self::candidates), but may leave out the wakeable waiters behind the first `nodes`.
+    #[doc(hidden)]
+    fn head<'a>(
+        &'a self,
+        name: &'a LeaseName,
+        _nodes: usize,
+    ) -> BoxFuture<'a, Result<RosterHead, StoreError>> {
+        Box::pin(async move { self.candidates(name).await.map(RosterHead::from) })
+    }
+
+    /// Like [`withdraw_all`](Self::withdraw_all). Each candidacy comes with the number of nodes at the front
+    /// of its roster that are woken if it was among them.
+    #[doc(hidden)]
+    fn withdraw_and_wake<'a>(
+        &'a self,
+        leavers: &'a [(Candidacy, usize)],
+    ) -> BoxFuture<'a, Result<(), StoreError>> {
+        let withdrawals = leavers.iter().map(|(candidacy, _)| self.withdraw(candidacy));
+        Box::pin(async move { join_all(withdrawals).await.into_iter().collect() })
+    }
+
+    /// Subscribes to the wake-ups for the candidacies that were announced through this store. Returns `None`
+    /// if the store has none.
+    #[doc(hidden)]
+    fn wake_ups(&self) -> BoxFuture<'_, Result<Option<WakeUps>, StoreError>> {
+        Box::pin(async { Ok(None) })
+    }
+
+    /// Tells the store that a queue has fallen asleep, so that it ends the subscription of the queue's dropped
+    /// watch at once. Otherwise a subscription lingers, because a caller in a loop soon needs it again.
+    #[doc(hidden)]
+    fn on_sleep(&self) {}
 }
 
 /// Messages between replicas: best effort, at most once, bounded in size, number and age.

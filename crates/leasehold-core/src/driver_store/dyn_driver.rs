@@ -5,7 +5,7 @@ use crate::{
     BoxFuture, Capabilities, Finding,
     driver::{
         Collection, Driver, DriverError, Event, Found, Key, Listed, Pages, Selection, Subscription, Swap,
-        Swapped, Topic, link::Limits,
+        Swapped, Topic, head::Head, link::Limits,
     },
 };
 use std::{fmt, sync::Arc, time::Duration};
@@ -38,6 +38,9 @@ pub(super) trait DynDriver: Send + Sync + fmt::Debug {
         collection: Collection,
         groups: &'a [&'a str],
     ) -> DriverFuture<'a, Option<Listed>>;
+    fn can_wake(&self) -> bool;
+    fn head<'a>(&'a self, group: &'a str, nodes: usize) -> DriverFuture<'a, Head>;
+    fn delete_and_wake<'a>(&'a self, leavers: &'a [(Key, usize)]) -> DriverFuture<'a, ()>;
     fn purge<'a>(&'a self, prefix: &'a str, before: u64) -> DriverFuture<'a, ()>;
     fn subscribe(&self) -> DriverFuture<'_, Box<dyn DynSubscription>>;
     fn diagnose(&self) -> DriverFuture<'_, Vec<Finding>>;
@@ -111,6 +114,18 @@ impl<D: Driver> DynDriver for D {
         groups: &'a [&'a str],
     ) -> DriverFuture<'a, Option<Listed>> {
         Box::pin(Driver::list_groups(self, collection, groups))
+    }
+
+    fn can_wake(&self) -> bool {
+        Driver::can_wake(self)
+    }
+
+    fn head<'a>(&'a self, group: &'a str, nodes: usize) -> DriverFuture<'a, Head> {
+        Box::pin(Driver::head(self, group, nodes))
+    }
+
+    fn delete_and_wake<'a>(&'a self, leavers: &'a [(Key, usize)]) -> DriverFuture<'a, ()> {
+        Box::pin(Driver::delete_and_wake(self, leavers))
     }
 
     fn purge<'a>(&'a self, prefix: &'a str, before: u64) -> DriverFuture<'a, ()> {

@@ -12,6 +12,7 @@ use crate::{
     driver::Driver,
     lease::Raised,
     listing::{Paged, PruneOptions, Pruned, Rosters},
+    roster::{RosterHead, WakeUps},
     schedule::{Ledger, Ledgers, NamedLedgers, StoredLedger, WriteLedger},
     store::{ShareMode, SharedRecord, Sharers},
 };
@@ -171,6 +172,33 @@ impl<D: Driver> Roster for DriverStore<D> {
 
     fn rosters<'a>(&'a self, names: &'a [LeaseName]) -> BoxFuture<'a, Result<Rosters, StoreError>> {
         self.erased.rosters(names)
+    }
+
+    fn can_wake(&self) -> bool {
+        self.erased.can_wake()
+    }
+
+    fn head<'a>(
+        &'a self,
+        name: &'a LeaseName,
+        nodes: usize,
+    ) -> BoxFuture<'a, Result<RosterHead, StoreError>> {
+        self.erased.head(name, nodes)
+    }
+
+    fn withdraw_and_wake<'a>(
+        &'a self,
+        leavers: &'a [(Candidacy, usize)],
+    ) -> BoxFuture<'a, Result<(), StoreError>> {
+        self.erased.withdraw_and_wake(leavers)
+    }
+
+    fn wake_ups(&self) -> BoxFuture<'_, Result<Option<WakeUps>, StoreError>> {
+        self.erased.wake_ups()
+    }
+
+    fn on_sleep(&self) {
+        self.erased.on_sleep();
     }
 }
 

@@ -30,6 +30,7 @@ use crate::{
     LeaseName, LeaseState, ReplicaId, Scope, Verb,
     backoff::{Retry, now, until},
     driver::{Collection, DriverError, Entry, Event, Key, Liveness, SessionId, Topic},
+    roster::WakeUp,
 };
 use expiries::Expiries;
 use inboxes::Inboxes;
@@ -65,6 +66,8 @@ struct Subscriber {
     expiries: Expiries,
     /// When to call `sync` again after a failure.
     retry: Retry,
+    /// Whether a queue has fallen asleep, and the topic of its watch is still subscribed.
+    has_new_sleeper: bool,
 }
 
 /// The results of subscribing, of reading the watched leases, and of fetching messages.
@@ -86,6 +89,7 @@ impl Subscriber {
             orphaned: BTreeSet::new(),
             expiries: Expiries::default(),
             retry: Retry::new(),
+            has_new_sleeper: false,
         }
     }
 
@@ -95,8 +99,15 @@ impl Subscriber {
         let inbox_dropped = self.inboxes.drop_signal();
         let mut checks = interval(CHECK_EVERY);
         let mut batch = Vec::new();
+        let shared = self.shared.clone();
 
         loop {
+            // The topic of a dropped watch usually stays until the next check, because a caller in a loop
+            // would subscribe again. A sleeper's watch may be dropped before or after its signal.
+            if self.has_new_sleeper && self.topics.is_outdated() {
+                self.has_new_sleeper = false;
+                self.sync().await;
+            }
             let retry = self.retry.due();
             let expiry = self.expiries.earliest();
             let is_subscribed = self.subscription.is_some();
@@ -104,6 +115,7 @@ impl Subscriber {
                 () = requests.receive(&mut batch, MAX_BATCH) => self.serve(batch.drain(..)).await,
                 () = watch_dropped.notified() => if self.sweep_and_close_if_idle(&mut requests) { return },
                 () = inbox_dropped.notified() => if self.sweep_and_close_if_idle(&mut requests) { return },
+                () = shared.sleepers.fallen_asleep.notified() => self.has_new_sleeper = true,
                 event = next_event(&mut self.subscription) => self.on_events(event).await,
                 () = until(retry) => drop(self.sync().await),
                 () = until(expiry) => self.on_expiry().await,
@@ -362,7 +374,9 @@ impl Subscriber {
             }
             Event::Changed(key, entry) => self.on_change(&key, entry),
             Event::Touched(key) if key.collection == Collection::Message => {
-                if let Ok(replica) = ReplicaId::from_stored(key.group) {
+                if *key.group == *self.shared.sleepers.recipient.as_str() {
+                    self.shared.sleepers.on_event(&key);
+                } else if let Ok(replica) = ReplicaId::from_stored(key.group) {
                     self.inboxes.reread(replica);
                 }
             }
@@ -489,6 +503,11 @@ impl Subscriber {
     async fn read_messages(&mut self) -> Result<(), DriverError> {
         let mut result = Ok(());
         for replica in self.inboxes.take_unread() {
+            if replica == self.shared.sleepers.recipient {
+                // Wake-ups are not stored, so the sleepers must look for themselves.
+                self.shared.sleepers.wake(WakeUp::Missed);
+                continue;
+            }
             self.inbox_errors.remove(&replica);
             match messages::fetch(&self.shared, &replica, &self.inboxes.interest(&replica)).await {
                 Ok(messages) => self.inboxes.deliver(&replica, messages),

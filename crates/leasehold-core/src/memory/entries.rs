@@ -172,7 +172,7 @@ impl Entries {
     }
 
     /// Notifies the subscriptions that cover an entry, and removes those that were dropped.
-    fn notify(&mut self, key: &Key) {
+    pub(super) fn notify(&mut self, key: &Key) {
         self.listeners.retain_mut(|listener| {
             let Some(waker) = listener.waker.upgrade() else { return false };
             if listener.covers(key) {

@@ -1,7 +1,7 @@
 //! Subscriptions of the store in memory.
 
 use super::{MemoryDriver, entries::Listener};
-use crate::driver::{DriverError, Event, Subscription, Topic};
+use crate::driver::{Collection, DriverError, Event, Subscription, Topic, head::WAKE_UP_PREFIX};
 use std::sync::Arc;
 use tokio::sync::Notify;
 
@@ -47,6 +47,9 @@ impl Subscription for MemorySubscription {
                 // An entry that was deleted or has expired since its change is skipped.
                 if let Some(entry) = self.driver.entries().get(&key) {
                     return Ok(Event::Changed(key, entry));
+                }
+                if key.collection == Collection::Message && key.group.starts_with(WAKE_UP_PREFIX) {
+                    return Ok(Event::Touched(key));
                 }
             }
             self.waker.notified().await;

@@ -7,6 +7,7 @@ use leasehold_core::{
     Force, GateGuard, Inbox, LeaseName, LeaseRecord, LeaseStore, Message, Messages, NameSet, Release,
     ReleaseOptions, Renew, Renewal, ReplicaId, ResourceName, Roster, Scope, SharedStore, StoreError,
     StoreErrorKind, Verb, Watch,
+    roster::{RosterHead, WakeUps},
     store::{ShareMode, SharedRecord, Sharers},
     sync::{lock, spawn},
 };
@@ -480,6 +481,34 @@ impl Roster for FaultyStore {
 
     fn candidates<'a>(&'a self, name: &'a LeaseName) -> BoxFuture<'a, Result<Vec<Candidacy>, StoreError>> {
         Box::pin(self.try_with_fault(Verb::Candidates, Some(name), || self.store.candidates(name)))
+    }
+
+    fn can_wake(&self) -> bool {
+        self.store.can_wake()
+    }
+
+    fn head<'a>(
+        &'a self,
+        name: &'a LeaseName,
+        nodes: usize,
+    ) -> BoxFuture<'a, Result<RosterHead, StoreError>> {
+        Box::pin(self.try_with_fault(Verb::Candidates, Some(name), move || self.store.head(name, nodes)))
+    }
+
+    fn withdraw_and_wake<'a>(
+        &'a self,
+        leavers: &'a [(Candidacy, usize)],
+    ) -> BoxFuture<'a, Result<(), StoreError>> {
+        let lease = leavers.first().map(|(candidacy, _)| &candidacy.name);
+        Box::pin(self.try_with_fault(Verb::Withdraw, lease, || self.store.withdraw_and_wake(leavers)))
+    }
+
+    fn wake_ups(&self) -> BoxFuture<'_, Result<Option<WakeUps>, StoreError>> {
+        Box::pin(self.try_with_fault(Verb::Inbox, None, || self.store.wake_ups()))
+    }
+
+    fn on_sleep(&self) {
+        self.store.on_sleep();
     }
 }
 

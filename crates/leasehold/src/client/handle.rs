@@ -18,6 +18,7 @@ use leasehold_core::{
     Mark, Message, NameSet, Release, ReleaseOptions, Renew, Renewal, ReplicaId, Scope, SharedStore,
     StoreError, StoreErrorKind, Verb, Watch, WatchEvent,
     driver::link::slow_lookup,
+    roster::RosterHead,
     store::{ShareMode, SharedRecord, Sharers},
 };
 use std::{fmt, future::pending, panic::AssertUnwindSafe, sync::Arc, time::Duration};
@@ -473,6 +474,18 @@ impl StoreHandle {
         self.call_with(permit, verb, &first.name, self.limit(verb), || self.store.withdraw_all(entries)).await
     }
 
+    /// Like [`Self::withdraw_all`]. Each entry comes with the number of nodes that it wakes.
+    pub(super) async fn withdraw_and_wake(
+        &self,
+        leavers: &[(Candidacy, usize)],
+        permit: Permit,
+    ) -> Result<(), StoreError> {
+        let Some((first, _)) = leavers.first() else { return Ok(()) };
+        let verb = Verb::Withdraw;
+        self.call_with(permit, verb, &first.name, self.limit(verb), || self.store.withdraw_and_wake(leavers))
+            .await
+    }
+
     pub(crate) async fn withdraw(&self, entry: &Candidacy) -> Result<(), StoreError> {
         self.call_for_lease(Verb::Withdraw, &entry.name, || self.store.withdraw(entry)).await
     }
@@ -498,6 +511,18 @@ impl StoreHandle {
     /// Lists the candidates waiting for a lease, in order of rank.
     pub async fn candidates(&self, name: &LeaseName) -> Result<Vec<Candidacy>, StoreError> {
         self.call_for_lease(Verb::Candidates, name, || self.store.candidates(name)).await
+    }
+
+    /// Lists the head of a roster for this many nodes, or with `None` all of it.
+    pub(super) async fn head(
+        &self,
+        name: &LeaseName,
+        nodes: Option<usize>,
+    ) -> Result<RosterHead, StoreError> {
+        match nodes {
+            Some(nodes) => self.call_for_lease(Verb::Candidates, name, || self.store.head(name, nodes)).await,
+            None => self.candidates(name).await.map(RosterHead::from),
+        }
     }
 
     /// Sends a message to the inbox of the replica `to`.

@@ -11,6 +11,7 @@ mod inbox;
 mod permit_wait;
 mod rank;
 mod readers;
+mod sleepers;
 
 pub(crate) use candidacies::{AfterAnnounce, EntryLife};
 pub(crate) use rank::Rank;
@@ -30,11 +31,15 @@ use candidacies::{Candidacies, Withdrawal};
 use futures_util::{FutureExt, StreamExt, stream};
 use leasehold_core::{
     AttemptId, Candidacy, LeaseName, LeaseRecord, Message, ReplicaId, Retry, StoreError, Verb,
-    handoff::request, store::Sharers, sync::AbortOnDrop,
+    handoff::request,
+    roster::{QueuePrefix, RosterHead, WakeUp},
+    store::Sharers,
+    sync::AbortOnDrop,
 };
 use permit_wait::PermitWait;
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 use readers::Readers;
+use sleepers::{OnWakeUp, Sleepers};
 use std::{
     collections::{BTreeMap, HashMap},
     sync::Arc,
@@ -66,8 +71,14 @@ pub(crate) enum MessengerMsg {
     /// Announce a candidacy, and keep refreshing it. `ttl` is the ttl of the lease, `life` determines that of
     /// the roster entry, and `announced` says whom to notify after the write.
     Enlist { candidacy: Candidacy, ttl: Duration, life: EntryLife, announced: AfterAnnounce },
-    /// Remove a candidacy from its roster.
-    Withdraw { id: AttemptId },
+    /// Pass the wake-ups for the queue of this entry to a callback, until the entry is withdrawn.
+    RouteWakeUps { id: AttemptId, on_wake_up: OnWakeUp },
+    /// Remove a candidacy from its roster, and wake this many nodes if it was among them.
+    Withdraw { id: AttemptId, nodes_to_wake: usize },
+    /// A queue has fallen asleep.
+    Asleep { queue: QueuePrefix },
+    /// The task of the sleepers has received a wake-up, or with `None` has failed to subscribe.
+    Woken(Option<WakeUp>),
     /// Write the candidacies that are new or due, in one batch.
     Announce,
     /// The batch that had to wait may be written now.
@@ -94,8 +105,8 @@ pub(crate) enum MessengerMsg {
     Send { to: ReplicaId, message: Message },
     /// Read the candidates of a lease, in order of rank. `None` if they could not be read.
     Candidates { name: LeaseName, done: Reply<Option<Vec<Candidacy>>> },
-    /// Like `Candidates`, but waits as the requests of holds do.
-    CandidatesForQueue { name: LeaseName, done: Reply<Option<Vec<Candidacy>>> },
+    /// Like `Candidates`, but waits as the requests of holds do. With `nodes`, reads only the head of the roster.
+    CandidatesForQueue { name: LeaseName, nodes: Option<usize>, done: Reply<Option<RosterHead>> },
     /// Read all places of a semaphore. Callers that ask during a read share the next one, because the current
     /// read may miss a release from before their call.
     ReadPlaces { places: Arc<[LeaseName]>, done: Reply<PlaceRecords> },
@@ -137,6 +148,7 @@ pub(crate) struct MessengerState {
     withdrawal_wait: PermitWait,
     barriers: Barriers,
     readers: Readers,
+    sleepers: Sleepers,
     /// For each read of places in flight, the callers that wait for the next read.
     reading_places: HashMap<Arc<[LeaseName]>, Vec<Reply<PlaceRecords>>>,
     /// For each read of sharers in flight, the callers that wait for the next read. Without this batching,
@@ -180,6 +192,7 @@ impl Actor for Messenger {
             replica: args.replica,
             barriers: Barriers::default(),
             readers: Readers::default(),
+            sleepers: Sleepers::default(),
             reading_places: HashMap::new(),
             examining_sharers: HashMap::new(),
             calls: Calls::default(),
@@ -216,11 +229,15 @@ impl Actor for Messenger {
                     state.withdraw(withdrawal);
                 }
             }
-            MessengerMsg::Withdraw { id } => {
-                if let Some(withdrawal) = state.candidacies.leave(id) {
+            MessengerMsg::RouteWakeUps { id, on_wake_up } => state.sleepers.add(id, on_wake_up),
+            MessengerMsg::Withdraw { id, nodes_to_wake } => {
+                state.sleepers.remove(id);
+                if let Some(withdrawal) = state.candidacies.leave(id, nodes_to_wake) {
                     state.withdraw(withdrawal);
                 }
             }
+            MessengerMsg::Asleep { queue } => state.on_sleep(queue),
+            MessengerMsg::Woken(wake_up) => state.sleepers.deliver(wake_up),
             MessengerMsg::Subscribe { name, id, reader } => {
                 state.readers.add(name, id, reader);
                 state.listen();
@@ -228,8 +245,8 @@ impl Actor for Messenger {
             MessengerMsg::Unsubscribe { name, id } => state.readers.remove(&name, id),
             MessengerMsg::Received(message) => state.on_message(&message),
             MessengerMsg::Send { to, message } => state.send(to, message),
-            MessengerMsg::Candidates { name, done } => state.read_candidates(name, Class::Ongoing, done),
-            MessengerMsg::CandidatesForQueue { name, done } => state.read_candidates(name, Class::Hold, done),
+            MessengerMsg::Candidates { name, done } => state.read_candidates(name, done),
+            MessengerMsg::CandidatesForQueue { name, nodes, done } => state.read_head(name, nodes, done),
             MessengerMsg::ReadPlaces { places, done } => state.read_places(places, done),
             MessengerMsg::PlacesRead { places } => state.on_places_read(places),
             MessengerMsg::ExamineSharers { name, done } => state.examine_sharers(name, done),
@@ -259,6 +276,12 @@ impl MessengerState {
             let leases = self.readers.leases.clone();
             self.inbox_task =
                 Some(inbox::read(self.store.clone(), self.replica.clone(), leases, self.me.clone()));
+        }
+    }
+
+    fn on_sleep(&mut self, queue: QueuePrefix) {
+        if self.close_replies.is_empty() {
+            self.sleepers.on_sleep(queue, &self.store, &self.me);
         }
     }
 
@@ -332,8 +355,14 @@ impl MessengerState {
         let store = self.store.clone();
         let store_client = self.store_client.clone();
         self.calls.start(async move {
-            let entries: Vec<_> = batch.iter().map(|withdrawal| withdrawal.candidacy.clone()).collect();
-            if let Err(error) = store.withdraw_all(&entries, permit).await {
+            let entries = batch.iter().map(|withdrawal| withdrawal.candidacy.clone());
+            let nodes_to_wake = batch.iter().map(|withdrawal| withdrawal.nodes_to_wake);
+            let result = if nodes_to_wake.clone().any(|nodes| nodes > 0) {
+                store.withdraw_and_wake(&entries.zip(nodes_to_wake).collect::<Vec<_>>(), permit).await
+            } else {
+                store.withdraw_all(&entries.collect::<Vec<_>>(), permit).await
+            };
+            if let Err(error) = result {
                 on_withdrawal_failed(&store_client, batch, &error);
             }
         });
@@ -416,17 +445,19 @@ impl MessengerState {
         });
     }
 
-    fn read_candidates(&mut self, name: LeaseName, class: Class, done: Reply<Option<Vec<Candidacy>>>) {
-        let store = self.store.with_class(class);
+    fn read_candidates(&mut self, name: LeaseName, done: Reply<Option<Vec<Candidacy>>>) {
+        let store = self.store.clone();
         self.reads.start(async move {
             let roster = store.candidates(&name).await;
-            done.send(match roster {
-                Ok(roster) => Some(roster),
-                Err(error) => {
-                    telemetry::roster_request_failed(&name, &error);
-                    None
-                }
-            });
+            done.send(roster.inspect_err(|error| telemetry::roster_request_failed(&name, error)).ok());
+        });
+    }
+
+    fn read_head(&mut self, name: LeaseName, nodes: Option<usize>, done: Reply<Option<RosterHead>>) {
+        let store = self.store.with_class(Class::Hold);
+        self.reads.start(async move {
+            let head = store.head(&name, nodes).await;
+            done.send(head.inspect_err(|error| telemetry::roster_request_failed(&name, error)).ok());
         });
     }
 
@@ -490,7 +521,8 @@ impl MessengerState {
         self.finish_closing();
     }
 
-    fn stop_listening(&self) {
+    fn stop_listening(&mut self) {
+        self.sleepers.close();
         if let Some(task) = &self.inbox_task {
             task.abort();
         }

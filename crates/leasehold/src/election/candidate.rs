@@ -437,7 +437,7 @@ impl Drop for Candidate {
             self.acquisition.forget_attempt();
         }
         if self.lease_watch.is_some() {
-            let _ = self.acquisition.ctx.messenger.cast(MessengerMsg::Withdraw { id });
+            let _ = self.acquisition.ctx.messenger.cast(MessengerMsg::Withdraw { id, nodes_to_wake: 0 });
         }
     }
 }

@@ -277,7 +277,7 @@ impl<'a> Waiting<'a> {
                 if self.wait.access().is_shared() {
                     ticket.on_joined(win.to_join(self.options.timing));
                 } else {
-                    ticket.on_granted(place, win.claim.grant.fence(), win.remaining);
+                    ticket.on_granted(place, win.claim.grant.fence(), win.remaining, &win.claim.predecessor);
                 }
                 return Ok(Some(QueueOutcome::Won(WonPlace { place, win })));
             }

@@ -277,6 +277,10 @@ pub(crate) fn inbox_failed(error: &dyn fmt::Display) {
     debug!(%error, "the inbox could not be opened; messages from other replicas are not read until it is");
 }
 
+pub(crate) fn wake_ups_failed(error: &dyn fmt::Display) {
+    debug!(%error, "could not subscribe to wake-ups; waiters that are far back keep watching their leases");
+}
+
 /// Warns that sending a message to another replica failed.
 pub(crate) fn message_lost(
     incidents: &Incidents,

@@ -13,10 +13,12 @@
 //! 2. Once a place has been free for one window per node ahead, it goes to this node's next waiter.
 //! 3. An offer needs a fresh read of the roster, unless that takes too long.
 //!
-//! The rules for sharers are in `sharers`.
+//! The rules for sharers are in `sharers`, and those for a queue that is far back in [`Sleep`].
 //!
-//! Three optimizations each save a round trip:
+//! Four optimizations each save a round trip:
 //!
+//! * If another node has probably held the lease since this one, the lease is read beside the roster. The
+//!   request would otherwise be made on an outdated copy, and have to be repeated.
 //! * If a lease may never have been held, it is requested without waiting for the roster. The store grants
 //!   that request only if the lease is indeed new.
 //! * A node that becomes first in line reads the roster while the holder is still working.
@@ -48,13 +50,16 @@ use super::{
     reads::{Freshness, Reads, STALE_AFTER},
     roster::{Ahead, Roster, SeenGrant},
     seats::Seats,
+    sleep::{Outlook, POLL_WINDOWS, Sleep},
     small_map::SmallMap,
     turns::{EntryName, LONG_QUEUE, Turns},
     window::{LocalWindow, SHORTEST_WINDOW},
 };
 use leasehold_core::{
-    AttemptId, Candidacy, Fence, Held, LeaseRecord, LeaseState, Moment, ReplicaId, StoreError, Timing,
-    campaign::Obstacle, roster::LULL_TTL, store::ShareMode,
+    AttemptId, Fence, Held, LeaseRecord, LeaseState, Moment, ReplicaId, StoreError, Timing,
+    campaign::Obstacle,
+    roster::{LULL_TTL, RosterHead, WakeUp},
+    store::ShareMode,
 };
 use std::{
     collections::{BTreeMap, HashSet},
@@ -114,8 +119,11 @@ pub(super) enum Action {
     Enlist,
     /// Ask the other nodes for a window of this length.
     Extend(Duration),
-    /// Watch all places, until the last waiter has left.
+    /// Watch all places, until the last waiter has left or the queue sleeps.
     Watch,
+    /// Stop watching, and subscribe to wake-ups.
+    Sleep,
+    /// Read the roster, or only its head if [`Arbiter::reach`] says so.
     ReadRoster,
     /// Read the record of this place.
     ReadRecord(usize),
@@ -214,6 +222,17 @@ pub(super) struct Arbiter {
     /// When the read of all places began, if one is in flight.
     reading_places_since: Option<Moment>,
     is_watching: bool,
+    sleep: Sleep,
+    /// Whether the store can wake sleepers.
+    pub(super) can_be_woken: bool,
+    /// When a read last showed that a waiter of another node had given up.
+    departure_seen_at: Option<Moment>,
+    /// Whether another node had used the last lease that came back to this node, which predicts the next.
+    pub(super) is_copy_likely_outdated: bool,
+    /// Whether that prediction was needed, so that the next grant must correct it.
+    pub(super) has_used_prediction: bool,
+    /// When the read of the lease beside the roster began, if it is in flight.
+    reading_lease_since: Option<Moment>,
     /// When the store last answered a request of this queue.
     answered_at: Option<Moment>,
     /// When a sharer's request was last seen losing compare-and-swap races. That shows that the store works,
@@ -251,6 +270,12 @@ impl Arbiter {
             refusals: 0,
             reading_places_since: None,
             is_watching: false,
+            sleep: Sleep::new(config.places),
+            can_be_woken: false,
+            departure_seen_at: None,
+            is_copy_likely_outdated: false,
+            has_used_prediction: false,
+            reading_lease_since: None,
             answered_at: None,
             contended_at: None,
             floor: None,
@@ -310,12 +335,17 @@ impl Arbiter {
         self.local_window = LocalWindow::new(self.config.window());
         self.hints.reset_lull_wait();
         self.is_watching = false;
+        self.sleep.reset();
         self.has_abandoned_request = false;
-        for place in self.places.iter_mut().filter(|place| !place.has_local_term()) {
-            *place = Place::unknown(now);
-        }
+        self.forget_places(now);
         if !self.places.iter().any(Place::has_local_term) {
             self.obstacle = None;
+        }
+    }
+
+    fn forget_places(&mut self, now: Moment) {
+        for place in self.places.iter_mut().filter(|place| !place.has_local_term() && !place.is_offered()) {
+            *place = Place::unknown(now);
         }
     }
 
@@ -409,6 +439,7 @@ impl Arbiter {
         self.end_offer(now, key, Some(Held { by, fence, remaining, reserved: false }));
         let grant = self.new_grant(id, idle, access.is_shared());
         self.roster.on_grant(now, &grant);
+        self.sleep.on_grant();
         self.has_abandoned_request = false;
         self.remove_waiter(key, turn.map_or(key, |turn| turn.key))
     }
@@ -420,9 +451,17 @@ impl Arbiter {
 
     /// Handles the record of a place, from a watch or a read. An outdated record is ignored.
     pub(super) fn on_record(&mut self, now: Moment, place: usize, record: &LeaseRecord, source: Source) {
+        self.reading_lease_since = None;
         let known_term = self.places[place].term();
         let idle = self.places[place].idle_for(now);
         if !self.places[place].on_record(now, record, &self.config.replica, source) {
+            return;
+        }
+        if let Some(held) = held_in(record) {
+            self.obstacle = Some(Obstacle::Held(held));
+        }
+        // A sleeper misses most grants, so it cannot tell from one who has been overtaken.
+        if self.sleep.is_asleep() {
             return;
         }
 
@@ -447,10 +486,6 @@ impl Arbiter {
                 SeenGrant { is_new, ..self.new_grant(claim.attempt, idle, claim.replica.is_shared()) };
             self.on_grant_seen(now, &grant);
         }
-
-        if let Some(held) = held_in(record) {
-            self.obstacle = Some(Obstacle::Held(held));
-        }
     }
 
     /// Updates the roster for a grant that a record shows, and asks for a longer window if this node keeps
@@ -468,6 +503,10 @@ impl Arbiter {
         if !was_first && self.first_in_line().is_some() {
             // This node is next, so read ahead. If the term is short, the read is still fresh at its release.
             self.read_roster(now);
+        }
+        if grant.is_new {
+            self.sleep.on_grant();
+            self.reads.is_requested |= self.is_awake_far_back();
         }
     }
 
@@ -487,6 +526,30 @@ impl Arbiter {
                 self.on_record(now, place, record, Source::Read);
             }
         }
+        if self.sleep.is_asleep() {
+            self.on_polled(now, records);
+        }
+    }
+
+    /// Completes a sleeper's read of the places.
+    fn on_polled(&mut self, now: Moment, records: &[Option<LeaseRecord>]) {
+        if let Some(place) = records.iter().position(Option::is_none) {
+            // No vacancy is confirmed. A read of one place reports its error, for callers that give up.
+            self.forget_places(now);
+            self.actions.push(Action::ReadRecord(place));
+        }
+        if let Some(key) = self.next_waiter() {
+            self.sleep.on_polled(now, self.outlook(key));
+        }
+    }
+
+    /// Handles a wake-up, or with `None` the failure to subscribe to them.
+    pub(super) fn on_wake_up(&mut self, wake_up: Option<WakeUp>) {
+        match wake_up {
+            Some(WakeUp::Near { nodes, .. }) => self.sleep.on_woken(nodes),
+            Some(WakeUp::Missed) => self.sleep.on_missed(),
+            None => self.sleep.on_deaf(),
+        }
     }
 
     /// Describes the grant of a new term for the roster. `idle` is how long the place had been free.
@@ -498,6 +561,7 @@ impl Arbiter {
 
     /// Handles a failed [`Action::ReadRecord`]. If the place still waits for that read, it counts as free.
     pub(super) fn on_unreadable_record(&mut self, now: Moment, place: usize, error: StoreError) {
+        self.reading_lease_since = None;
         self.obstacle = Some(Obstacle::Store(error));
         self.places[place].on_read_failed(now);
     }
@@ -505,8 +569,13 @@ impl Arbiter {
     /// Handles the write or refresh of a waiter's entry. Requests a read of the roster, unless the waiter's
     /// position is known or a local waiter without an offer is ahead of it.
     pub(super) fn on_enlisted(&mut self, now: Moment, key: Key) {
+        let mut is_refresh = false;
         if let Some(waiter) = self.waiters.get_mut(&key) {
-            waiter.is_enlisted = true;
+            is_refresh = std::mem::replace(&mut waiter.is_enlisted, true);
+        }
+        // A sleeper is woken when its position matters.
+        if is_refresh && self.sleep.is_asleep() {
+            return;
         }
         // An exclusive waiter's entry is refreshed often, so skip the read if one within the last ttl has
         // shown its position.
@@ -519,19 +588,24 @@ impl Arbiter {
         }
     }
 
-    /// Handles a read of the roster. `entries` is `None` if the read failed.
-    pub(super) fn on_roster(&mut self, now: Moment, entries: Option<Vec<Candidacy>>) {
-        self.reads.on_answer(now, entries.is_some());
-        if let Some(mut entries) = entries {
+    /// Handles a read of the roster. `head` is `None` if the read failed.
+    pub(super) fn on_roster(&mut self, now: Moment, head: Option<RosterHead>) {
+        self.reads.on_answer(now, head.is_some());
+        if let Some(mut head) = head {
             self.answered_at = Some(now);
             self.congestion.on_read(self.reads.latency);
-            self.hints.take_from(&mut entries);
+            self.hints.take_from(&mut head.candidacies);
+            let may_sleep = self.may_sleep();
+            self.sleep.on_read(&mut head, self.roster.overtaken_nodes(), may_sleep);
             let mut local_entries: HashSet<_> = self.turns.ids().collect();
             if self.has_sharers() {
                 let sharers = self.waiters.values().filter(|waiter| waiter.access.is_shared());
                 local_entries.extend(sharers.map(|waiter| waiter.id));
             }
-            self.roster.on_read(now, entries, &local_entries);
+            let has_anyone_left = self.roster.on_read(now, head, &local_entries);
+            if has_anyone_left && self.is_watching {
+                self.departure_seen_at = Some(now);
+            }
         }
     }
 }
@@ -540,6 +614,11 @@ impl Arbiter {
 impl Arbiter {
     /// Serves as many waiters as possible, and returns the actions to carry out. Call this after each event.
     pub(super) fn advance(&mut self, now: Moment) -> Vec<Action> {
+        if !self.may_sleep() && self.sleep.forget_cut() {
+            // The queue now needs the whole roster.
+            self.reads.forget_last();
+            self.reads.is_requested = true;
+        }
         while let Some(key) = self.next_waiter() {
             let outcome = self.serve(now, key);
             if outcome == ServeOutcome::Served {
@@ -677,6 +756,14 @@ impl Arbiter {
             self.offer_if_new(now, key);
             return ServeOutcome::Served;
         }
+        if self.is_behind_head(key) {
+            self.sleep(now, key);
+            return ServeOutcome::Blocked;
+        }
+        if self.sleep.wake_up() {
+            // An old vacancy would justify overtaking the waiters ahead.
+            self.forget_places(now);
+        }
         if self.waiters[&key].access.is_shared() {
             return self.serve_sharer(now, key);
         }
@@ -758,7 +845,8 @@ impl Arbiter {
     /// schedules a wake-up and polls the roster.
     fn poll_missed_place(&mut self, now: Moment, ahead: Ahead, max_yield_time: Duration) -> Option<usize> {
         let since = self.places.iter().filter_map(Place::available_since).min()?;
-        let windows = self.config.window() * ahead.nodes + ahead.extension;
+        let nodes = if self.sleep.is_alarmed() { ahead.nodes.min(POLL_WINDOWS) } else { ahead.nodes };
+        let windows = self.config.window() * nodes + ahead.extension;
         if self.is_due_or_wake(now, since.after(windows.min(max_yield_time))) {
             return self.places.iter().position(|place| place.available_since() == Some(since));
         }
@@ -780,8 +868,11 @@ impl Arbiter {
     /// half a `stride`.
     fn next_recheck(&self, free_since: Moment, ahead: Ahead) -> Moment {
         let stride = self.config.stride;
-        let callers_are_giving_up =
-            self.congestion.gave_up_at.is_some_and(|at| free_since.since(at) < RECENT_GIVE_UP);
+        let callers_are_giving_up = self
+            .congestion
+            .gave_up_at
+            .max(self.departure_seen_at.filter(|_| knob("DEP") > 0))
+            .is_some_and(|at| free_since.since(at) < RECENT_GIVE_UP);
         let first = if callers_are_giving_up && !self.should_move_up() {
             free_since
         } else {
@@ -822,24 +913,106 @@ impl Arbiter {
         ServeOutcome::Delayed
     }
 
-    /// Reads the roster if necessary. Returns whether the waiter may ask without waiting for the read.
+    /// Reads the roster if necessary. Returns whether the waiter may ask without waiting for a read.
     fn confirm_order(&mut self, now: Moment, key: Key) -> bool {
+        let mut waiting_since = None;
         match self.freshness(now, key) {
-            Freshness::Fresh => true,
-            Freshness::Aging => {
-                // Under contention, the next caller needs a read of its own anyway.
-                if !self.roster.is_contended() {
-                    self.read_roster(now);
-                }
-                true
-            }
+            Freshness::Fresh => {}
+            // Under contention, the next caller needs a read of its own anyway.
+            Freshness::Aging if self.roster.is_contended() => {}
+            Freshness::Aging => _ = self.read_roster(now),
             Freshness::Stale | Freshness::BeforeArrival => {
-                let within =
-                    ROSTER_READ_TIMEOUT.max(self.config.stride).min(self.waiters[&key].max_yield_time);
-                let started_at = self.read_roster(now);
-                self.is_due_or_wake(now, started_at.after(within))
+                self.read_lease_if_outdated(now, key);
+                waiting_since = Some(self.read_roster(now));
             }
         }
+        let Some(since) = waiting_since.or(self.reading_lease_since) else { return true };
+        let within = ROSTER_READ_TIMEOUT.max(self.config.stride).min(self.waiters[&key].max_yield_time);
+        self.is_due_or_wake(now, since.after(within))
+    }
+
+    /// Reads a plain lease of which the queue knows nothing, beside a read of the roster that begins now. A lease
+    /// that only this node uses is not read, because that request would be wasted.
+    fn read_lease_if_outdated(&mut self, now: Moment, key: Key) {
+        let is_unknown = matches!(&self.places[..], [only] if !only.is_known()) && !self.is_watching;
+        if !is_unknown || self.reads.in_flight_since().is_some() || self.waiters[&key].access.is_shared() {
+            return;
+        }
+        self.has_used_prediction = true;
+        if self.is_copy_likely_outdated && self.reading_lease_since.is_none() {
+            self.reading_lease_since = Some(now);
+            self.actions.push(Action::ReadRecord(ONLY_PLACE));
+        }
+    }
+
+    /// Lets a waiter that is behind the head of the roster wait without a watch, and starts the reads that are
+    /// due.
+    fn sleep(&mut self, now: Moment, key: Key) {
+        self.actions.push(Action::Enlist);
+        if self.sleep.fall_asleep(now) {
+            self.is_watching = false;
+            self.actions.push(Action::Sleep);
+        }
+        let Waiter { since, is_enlisted, .. } = self.waiters[&key];
+        let outlook = self.outlook(key);
+        let read_at = match self.reads.last_at() {
+            _ if is_enlisted && self.reads.is_requested => now,
+            Some(at) if Freshness::of(since, Some(at)).is_usable() => {
+                self.sleep.next_read(at, self.reads.has_last_failed, outlook)
+            }
+            _ => now,
+        };
+        if self.reads.in_flight_since().is_none() && self.is_due_or_wake(now, read_at) {
+            self.read_roster(now);
+        }
+        if self.reading_places_since.is_none()
+            && let Some(poll_at) = self.sleep.next_poll(outlook)
+            && self.is_due_or_wake(now, poll_at)
+        {
+            self.reading_places_since = Some(now);
+            self.actions.push(Action::ReadPlaces);
+        }
+    }
+
+    fn outlook(&self, key: Key) -> Outlook {
+        let known_places = self.places.iter().filter(|place| place.is_known());
+        Outlook {
+            // A slow store is polled less often.
+            window: self.config.window().max(self.reads.latency * 2),
+            max_pause: self.waiters[&key].max_yield_time.max(self.config.stride),
+            vacant_since: known_places.filter_map(Place::available_since).min(),
+        }
+    }
+
+    fn may_sleep(&self) -> bool {
+        self.can_be_woken && !self.has_sharers() && !self.sleep.must_stay_awake()
+    }
+
+    /// Returns for how many nodes a read of the roster needs the head, or `None` if it needs everything.
+    pub(super) fn reach(&self) -> Option<usize> {
+        if self.may_sleep() { self.sleep.reach(self.roster.overtaken_nodes()) } else { None }
+    }
+
+    /// Returns how many nodes the withdrawal of an exclusive entry wakes.
+    pub(super) fn nodes_to_wake(&self, now: Moment) -> usize {
+        let is_read_recent =
+            !self.reads.has_last_failed && Freshness::of(now, self.reads.last_at()).is_usable();
+        self.sleep.nodes_to_wake(self.roster.overtaken_nodes(), is_read_recent)
+    }
+
+    /// Returns whether the last read of the roster was cut before this waiter.
+    fn is_behind_head(&self, key: Key) -> bool {
+        self.sleep.is_behind_head(key.priority()) && self.roster.local_entries() <= self.listed_before(key)
+    }
+
+    /// Returns whether the queue could sleep again, after an alarm or a wake-up that reached far.
+    fn is_awake_far_back(&self) -> bool {
+        let Some(key) = self.next_waiter() else { return false };
+        if self.reach().is_none() {
+            return false;
+        }
+        let nodes_ahead = self.roster.wakeable_nodes_ahead(key.priority(), self.listed_before(key));
+        self.sleep.is_far_back(nodes_ahead, self.roster.overtaken_nodes())
     }
 
     /// Keeps a blocked waiter informed: enlists it, watches the places, and starts the reads that are due.
@@ -901,7 +1074,9 @@ impl Arbiter {
 
     /// Returns the next waiter, if no other node is before it.
     fn first_in_line(&self) -> Option<Key> {
-        self.next_waiter().filter(|key| self.roster.is_first(key.priority(), self.listed_before(*key)))
+        let key = self.next_waiter()?;
+        let is_first = self.roster.is_first(key.priority(), self.listed_before(key));
+        (is_first && !self.is_behind_head(key)).then_some(key)
     }
 
     /// Returns how many of this queue's waiters before this one have another entry in the roster.
@@ -923,6 +1098,7 @@ impl Arbiter {
             return started_at;
         }
         self.reads.begin(now, self.arrivals);
+        self.sleep.on_read_begun();
         self.actions.push(Action::ReadRoster);
         now
     }
@@ -949,4 +1125,8 @@ pub(crate) fn held_in(record: &LeaseRecord) -> Option<Held> {
         remaining: record.remaining(),
         reserved: record.claim().is_none(),
     })
+}
+
+fn knob(name: &str) -> u32 {
+    std::env::var(name).ok().and_then(|v| v.parse().ok()).unwrap_or(0)
 }

@@ -13,14 +13,15 @@
 //! | extension | queue id | `extend`, the window in milliseconds (`u16`) |
 //!
 //! A claim's attempt id thus shows which waiter was served, and the others move up without reading the
-//! roster. If a caller wants shared access, the ids of its entry and attempts end with `shr`.
+//! roster. If a caller wants shared access, the ids of its entry and attempts end with `shr`. The entry of an
+//! exclusive caller whose store can wake it ends with `zzz`.
 
 use super::window::SHORTEST_WINDOW;
-use leasehold_core::{AttemptId, Candidacy};
+use leasehold_core::{AttemptId, Candidacy, roster::QueuePrefix};
 use std::time::Duration;
 
 /// The length of the prefix that identifies a queue.
-const QUEUE_BYTES: usize = 4;
+const QUEUE_BYTES: usize = size_of::<QueuePrefix>();
 /// The length of the prefix that identifies a waiter. It includes the prefix of the queue.
 const WAITER_BYTES: usize = 8;
 /// Precedes the window in the id of an extension.
@@ -33,7 +34,7 @@ pub(super) const EXTENSION_PRIORITY: i32 = i32::MIN;
 
 /// The part of an id that all entries and attempts of one queue share.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub(super) struct QueueId([u8; QUEUE_BYTES]);
+pub(super) struct QueueId(pub(super) QueuePrefix);
 
 /// The part of an id that a waiter shares with its attempts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -41,7 +42,7 @@ pub(super) struct WaiterId([u8; WAITER_BYTES]);
 
 impl QueueId {
     pub(super) fn of(id: AttemptId) -> Self {
-        Self(std::array::from_fn(|offset| id.as_bytes()[offset]))
+        Self(id.queue_prefix())
     }
 
     /// Returns the id for a waiter's entry. A window above the shortest is encoded in the id, so that a node

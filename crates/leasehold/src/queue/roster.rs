@@ -10,7 +10,7 @@ use super::{
     choice::Access,
     id::{self, QueueId, WaiterId},
 };
-use leasehold_core::{AttemptId, Candidacy, Moment, ReplicaId};
+use leasehold_core::{AttemptId, Candidacy, Moment, ReplicaId, roster::RosterHead};
 use std::{
     collections::{HashMap, HashSet, VecDeque},
     time::Duration,
@@ -64,6 +64,8 @@ struct Entry {
     extension: Option<Extension>,
     /// How many grants have gone to waiters behind this one since it was added or reset.
     times_overtaken: usize,
+    /// Whether the waiter was overtaken since its last grant. Unlike that count, this outlasts a reset.
+    was_overtaken: bool,
     /// Until when the waiter is ignored. Without this limit, a waiter that was slow once would starve.
     ignored_until: Option<Moment>,
     /// The sequence number of the read that added this entry, or last reset it.
@@ -118,7 +120,7 @@ pub(super) struct Roster {
     /// reads skip each of them until the given time.
     served: HashMap<WaiterId, Moment>,
     is_contended: bool,
-    /// How many waiters' entries the last read has shown.
+    /// How many waiters' entries the last read has shown or left out.
     pub(super) length: usize,
     /// The longest window that any node has asked for, or zero.
     longest_extension: Duration,
@@ -153,19 +155,35 @@ impl Roster {
         !self.longest_extension.is_zero()
     }
 
+    /// Returns how many entries of this queue the last read has shown.
+    pub(super) fn local_entries(&self) -> usize {
+        self.listed.len()
+    }
+
+    /// Returns how many nodes stand in the head of the roster although they have let their turn pass.
+    pub(super) fn overtaken_nodes(&self) -> usize {
+        count_wakeable_nodes(self.entries.iter().filter(|entry| entry.was_overtaken))
+    }
+
+    /// Returns how many nodes that can be woken are ahead. The arguments are those of [`Self::others_before`].
+    pub(super) fn wakeable_nodes_ahead(&self, priority: i32, local_before: usize) -> usize {
+        count_wakeable_nodes(self.others_before(priority, local_before))
+    }
+
     /// Returns whether the last read has shown this local waiter.
     pub(super) fn lists(&self, waiter: AttemptId) -> bool {
         self.listed.contains(&waiter)
     }
 
     /// Replaces the copy with a new read. Entries of this queue that are not in `local_waiters` are being
-    /// withdrawn, and are skipped.
+    /// withdrawn, and are skipped. Returns whether a waiter of another node has left without a grant that this
+    /// queue has seen.
     pub(super) fn on_read(
         &mut self,
         now: Moment,
-        candidacies: Vec<Candidacy>,
+        RosterHead { candidacies, tail }: RosterHead,
         local_waiters: &HashSet<AttemptId>,
-    ) {
+    ) -> bool {
         self.reads += 1;
         self.served.retain(|_, until| now < *until);
         self.is_contended = candidacies.iter().any(|entry| QueueId::of(entry.id) != self.local_queue);
@@ -190,18 +208,20 @@ impl Roster {
             let is_unchanged = |entry: &Entry| {
                 entry.extension == extension && entry.ignored_until.is_none_or(|until| now < until)
             };
-            self.entries.push_back(match old_entries.remove(&id).filter(is_unchanged) {
-                Some(entry) => Entry { candidacy, ..entry },
-                None => Entry {
+            self.entries.push_back(match old_entries.remove(&id) {
+                Some(entry) if is_unchanged(&entry) => Entry { candidacy, ..entry },
+                old_entry => Entry {
                     candidacy,
                     extension,
                     times_overtaken: 0,
+                    was_overtaken: old_entry.is_some_and(|entry| entry.was_overtaken),
                     ignored_until: None,
                     first_read: self.reads,
                 },
             });
         }
-        self.length = self.entries.len();
+        self.length = self.entries.len() + tail.map_or(0, |tail| tail.length);
+        old_entries.values().any(|entry| entry.queue() != self.local_queue)
     }
 
     /// Returns whether the entry stands for a waiter that has neither left nor been served.
@@ -319,6 +339,7 @@ impl Roster {
                 continue;
             }
             entry.times_overtaken += 1;
+            entry.was_overtaken = true;
             if entry.has_missed_window(grant) {
                 entry.ignored_until.get_or_insert(until);
             }
@@ -345,6 +366,7 @@ impl Roster {
             }
             // The grant proves that the entry's node is alive.
             entry.times_overtaken = 0;
+            entry.was_overtaken = false;
             entry.ignored_until = None;
         } else if !is_local_sharer {
             // The entry is used up. That of a local sharer is kept, because further sharers may wait under
@@ -379,6 +401,11 @@ impl Roster {
         let Some(index) = self.entries.iter().position(predicate) else { return false };
         self.entries.remove(index).is_some()
     }
+}
+
+fn count_wakeable_nodes<'a>(entries: impl Iterator<Item = &'a Entry>) -> usize {
+    let wakeable = entries.filter(|entry| entry.candidacy.id.is_wakeable());
+    wakeable.map(Entry::queue).collect::<HashSet<_>>().len()
 }
 
 /// Returns the longest window that a waiter's id or an extension asks for, or zero if none does.

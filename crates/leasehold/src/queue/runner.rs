@@ -85,6 +85,9 @@ pub(crate) struct Queues {
     /// Whether the last lease that this node requested for the first time was *new*: never held by anyone. A
     /// new lease has no waiters, so this predicts whether the next such request needs a read of the roster.
     was_last_new: AtomicBool,
+    /// Whether another node had held the last lease that came back to this node after a while. This predicts
+    /// whether the node's copy of the next such lease is outdated.
+    was_last_outdated: AtomicBool,
 }
 
 #[derive(Debug, Default)]
@@ -210,7 +213,14 @@ struct QueuedCaller {
 
 impl Queue {
     /// Adds a caller, and returns its key and its id, which is made from `random`.
-    pub(super) fn join(&mut self, now: Moment, caller: Caller, random: AttemptId) -> (Key, AttemptId) {
+    pub(super) fn join(
+        &mut self,
+        queues: &Queues,
+        now: Moment,
+        caller: Caller,
+        random: AttemptId,
+    ) -> (Key, AttemptId) {
+        self.arbiter.is_copy_likely_outdated = queues.was_last_outdated.load(Ordering::Relaxed);
         let config = &self.arbiter.config;
         let mut new_id = config.id.waiter(random, config.window());
         if caller.demand.access.is_shared() {
@@ -218,6 +228,8 @@ impl Queue {
             // A sharer's grant does not show whether the lease is new.
             self.may_be_new = false;
             self.has_had_sharers = true;
+        } else if self.arbiter.can_be_woken {
+            new_id = new_id.into_wakeable();
         }
         let id = self.arbiter.assign_entry(now, new_id, &caller.demand);
         let key = self.arbiter.join(now, id, caller.demand);
@@ -251,8 +263,12 @@ impl Queue {
         let entry = if access.is_shared() { Some(EntryName { key, id }) } else { emptied_entry };
         if let Some(entry) = entry {
             self.waiting.unlisted.remove(&entry.key);
-            if !self.waiting.listed.is_empty() && !self.arbiter.shared_entries.is_used(entry.id) {
-                withdraw(ctx, self.waiting.listed.take(&entry.id));
+            if !self.waiting.listed.is_empty()
+                && !self.arbiter.shared_entries.is_used(entry.id)
+                && let Some(id) = self.waiting.listed.take(&entry.id)
+            {
+                let nodes_to_wake = if id.is_wakeable() { self.arbiter.nodes_to_wake(ctx.now()) } else { 0 };
+                let _ = ctx.messenger.cast(MessengerMsg::Withdraw { id, nodes_to_wake });
             }
         }
         if self.waiting.callers.is_empty() {
@@ -278,6 +294,13 @@ impl Queue {
         }
     }
 
+    /// Records whether another node has held the lease before this grant, if the queue had to predict that.
+    pub(super) fn record_predecessor(&mut self, queues: &Queues, is_other_node: bool) {
+        if std::mem::take(&mut self.arbiter.has_used_prediction) {
+            queues.was_last_outdated.store(is_other_node, Ordering::Relaxed);
+        }
+    }
+
     /// Returns the queue's key if a new queue would serve later callers just as well.
     pub(super) fn key_if_dispensable(&self) -> Option<QueueKey> {
         let is_dispensable =
@@ -286,10 +309,10 @@ impl Queue {
     }
 }
 
-/// Removes the entry, if there is one, from the roster in the background.
+/// Removes an entry that stands for no caller, if there is one, from the roster in the background.
 fn withdraw(ctx: &Context, entry: Option<AttemptId>) {
     if let Some(id) = entry {
-        let _ = ctx.messenger.cast(MessengerMsg::Withdraw { id });
+        let _ = ctx.messenger.cast(MessengerMsg::Withdraw { id, nodes_to_wake: 0 });
     }
 }
 
@@ -305,6 +328,7 @@ impl Runner {
     pub(super) fn step<T>(&self, event: impl FnOnce(&mut Queue, Moment) -> T) -> T {
         let queue = &mut *lock(&self.queue);
         let now = self.ctx.now();
+        queue.arbiter.can_be_woken = self.ctx.store.shared().can_wake();
         let result = event(queue, now);
         if queue.has_had_sharers {
             queue.arbiter.floor = self.ctx.floors.get(&queue.choice.name);
@@ -339,6 +363,7 @@ impl Runner {
             Action::Enlist => self.enlist(queue),
             Action::Extend(window) => self.extend(queue, window),
             Action::Watch => self.watch(queue),
+            Action::Sleep => self.sleep(queue),
             Action::ReadRoster => self.read_roster(queue),
             Action::ReadRecord(place) => self.read_record(queue, place),
             Action::ReadPlaces => self.read_places(queue),
@@ -352,6 +377,11 @@ impl Runner {
         while let Some((key, (id, ttl))) = queue.waiting.unlisted.pop_first() {
             if queue.waiting.listed.insert(id) {
                 queue.waiting.last_ttl = ttl;
+                if id.is_wakeable() {
+                    let on_wake_up =
+                        Callback::new(self.handler(|arbiter, _, wake_up| arbiter.on_wake_up(wake_up)));
+                    let _ = self.ctx.messenger.cast(MessengerMsg::RouteWakeUps { id, on_wake_up });
+                }
                 let done = self.handler(move |arbiter, now, ()| arbiter.on_enlisted(now, key));
                 self.add_entry(queue, id, key.priority(), Callback::new(done));
             }
@@ -410,10 +440,16 @@ impl Runner {
         }
     }
 
+    fn sleep(&self, queue: &mut Queue) {
+        queue.waiting.watches.clear();
+        let _ = self.ctx.messenger.cast(MessengerMsg::Asleep { queue: queue.arbiter.config.id.0 });
+    }
+
     fn read_roster(&self, queue: &Queue) {
         let name = queue.choice.roster.clone();
+        let nodes = queue.arbiter.reach();
         let done = Reply::new(self.handler(Arbiter::on_roster));
-        let _ = self.ctx.messenger.cast(MessengerMsg::CandidatesForQueue { name, done });
+        let _ = self.ctx.messenger.cast(MessengerMsg::CandidatesForQueue { name, nodes, done });
     }
 
     fn read_record(&self, queue: &Queue, place: usize) {

@@ -16,7 +16,7 @@ use crate::{
     context::Context,
     support::reply::Reply,
 };
-use leasehold_core::{AttemptId, Fence, Held, Moment, ReleaseOptions, campaign::Obstacle};
+use leasehold_core::{AttemptId, Fence, Held, Moment, Predecessor, ReleaseOptions, campaign::Obstacle};
 use std::{ops::Range, sync::Arc, time::Duration};
 use tokio::sync::oneshot;
 
@@ -50,7 +50,7 @@ impl Ticket {
         // A queue and its waiter use different bytes of the number, so one system call serves both.
         let random = AttemptId::random();
         let runner = queues.runner(ctx, choice, random);
-        let (key, id) = runner.step(|queue, now| queue.join(now, caller, random));
+        let (key, id) = runner.step(|queue, now| queue.join(queues, now, caller, random));
         Self {
             queues: queues.clone(),
             runner,
@@ -73,12 +73,21 @@ impl Ticket {
     }
 
     /// Reports an exclusive grant of `place`, which expires after `remaining` unless it is renewed.
-    pub(crate) fn on_granted(&mut self, place: usize, fence: Fence, remaining: Duration) {
+    pub(crate) fn on_granted(
+        &mut self,
+        place: usize,
+        fence: Fence,
+        remaining: Duration,
+        predecessor: &Predecessor,
+    ) {
         self.state = State::Holding { place, fence };
+        let follows_other_node =
+            predecessor.ended().is_some_and(|ended| ended.replica != self.runner.ctx.replica);
         self.runner.step(|queue, now| {
             // The first request for an unseen lease is granted only if that lease is new.
             let is_new_lease = true;
             queue.record_first_answer(&self.queues, is_new_lease);
+            queue.record_predecessor(&self.queues, follows_other_node);
             let emptied_entry = queue.arbiter.on_granted(now, self.key, place, fence, remaining);
             queue.remove_caller(&self.runner.ctx, self.key, emptied_entry);
         });

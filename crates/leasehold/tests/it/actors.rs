@@ -7,6 +7,7 @@ mod admission;
 mod arrivals;
 mod blocking;
 mod clockwork;
+mod contention;
 mod descendants;
 mod drains;
 mod elections;

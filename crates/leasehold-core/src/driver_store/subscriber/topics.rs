@@ -58,6 +58,10 @@ impl Topics {
         self.is_up_to_date = false;
     }
 
+    pub(super) const fn is_outdated(&self) -> bool {
+        !self.is_up_to_date
+    }
+
     /// Subscribes to exactly the topics of leases and messages that the open watches and inboxes need.
     /// Returns whether a watched lease may have been without a topic for a while, and so have missed changes.
     pub(super) async fn update(

@@ -38,6 +38,8 @@ pub(super) struct Withdrawal {
     /// The ttl of the entry, after which retries are pointless.
     pub(super) ttl: Duration,
     pub(super) is_for_queue: bool,
+    /// How many nodes at the front of the roster are woken.
+    pub(super) nodes_to_wake: usize,
 }
 
 /// This replica's candidacies, and when to announce each. The messenger sends the requests.
@@ -114,9 +116,9 @@ impl Entry {
     }
 
     /// Converts the entry into the request that removes it from the store.
-    fn into_withdrawal(self) -> Withdrawal {
+    fn into_withdrawal(self, nodes_to_wake: usize) -> Withdrawal {
         let ttl = self.ttl();
-        Withdrawal { is_for_queue: self.is_for_queue(), candidacy: self.candidacy, ttl }
+        Withdrawal { is_for_queue: self.is_for_queue(), candidacy: self.candidacy, ttl, nodes_to_wake }
     }
 }
 
@@ -199,7 +201,7 @@ impl Candidacies {
 
     /// Removes a candidacy, and returns the withdrawal that the caller must send, if any. If the candidacy is being
     /// announced, returns `None` and leaves the withdrawal to [`Self::on_announced`].
-    pub(super) fn leave(&mut self, id: AttemptId) -> Option<Withdrawal> {
+    pub(super) fn leave(&mut self, id: AttemptId, nodes_to_wake: usize) -> Option<Withdrawal> {
         let entry = self.entries.remove(&id)?;
         match entry.state {
             State::Queued => self.queued.retain(|queued_id| *queued_id != id),
@@ -207,18 +209,18 @@ impl Candidacies {
             State::Announcing(batch) => {
                 // The announcement must not arrive after the withdrawal.
                 if let Some(batch) = self.batches.get_mut(&batch) {
-                    batch.withdrawals.push(entry.into_withdrawal());
+                    batch.withdrawals.push(entry.into_withdrawal(nodes_to_wake));
                     return None;
                 }
             }
         }
-        entry.was_sent.then(|| entry.into_withdrawal())
+        entry.was_sent.then(|| entry.into_withdrawal(nodes_to_wake))
     }
 
     /// Removes all candidacies, and returns their withdrawals. Announcements in flight are aborted, because a
     /// shutdown has little time.
     pub(super) fn close(&mut self) -> Vec<Withdrawal> {
-        let mut all: Vec<_> = self.entries.drain().map(|(_, entry)| entry.into_withdrawal()).collect();
+        let mut all: Vec<_> = self.entries.drain().map(|(_, entry)| entry.into_withdrawal(0)).collect();
         for (_, Batch { task, withdrawals, .. }) in self.batches.drain() {
             task.abort();
             all.extend(withdrawals);

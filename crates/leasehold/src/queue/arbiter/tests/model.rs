@@ -156,6 +156,7 @@ impl World {
                 Action::Offer(key, place) => self.acquire(node, key, place, false),
                 Action::OfferShared(key, mode) => self.acquire(node, key, 0, mode == ShareMode::JoinOrBegin),
                 Action::OfferIfNew(_) => unreachable!("the leases are known"),
+                Action::Sleep => unreachable!("the store cannot wake"),
                 Action::Attached(_) | Action::Dismissed(_) | Action::CheckLease => {
                     unreachable!("each sharer waits for a seat of its own")
                 }
@@ -169,7 +170,7 @@ impl World {
                 Action::Watch => self.watch(node),
                 Action::ReadRoster => self.send(node, move |world| {
                     let roster = world.roster.clone();
-                    world.answer(node, |arbiter, now| arbiter.on_roster(now, Some(roster)));
+                    world.answer(node, |arbiter, now| arbiter.on_roster(now, Some(roster.into())));
                 }),
                 Action::ReadRecord(place) => {
                     self.send(node, move |world| world.show(node, place, Source::Read));

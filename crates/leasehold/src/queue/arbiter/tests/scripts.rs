@@ -78,7 +78,7 @@ impl Script {
 
     fn answer_read(&mut self) {
         let roster = self.roster.clone();
-        self.step(|arbiter, now| arbiter.on_roster(now, Some(roster)));
+        self.step(|arbiter, now| arbiter.on_roster(now, Some(roster.into())));
     }
 
     fn join(&mut self) -> Key {

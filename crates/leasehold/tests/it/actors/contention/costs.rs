@@ -1,0 +1,121 @@
+//! The requests of a hold, and the entries that the store sends for it.
+
+use super::fleet::{Call, Costs, Fleet, at_most, on_both_stores, simulate};
+use crate::actors::stage::{MS, SECOND};
+use tokio::time::sleep;
+
+/// Each node has `callers` in a loop.
+async fn costs(fleet: &std::sync::Arc<Fleet>, callers: usize, call: Call) -> Costs {
+    for node in 0..fleet.links.len() {
+        for _ in 0..callers {
+            fleet.loops(node..node + 1, call).await;
+        }
+    }
+    // Each node has had its turn by then, and knows the length of the roster.
+    sleep(500 * MS + (call.work + 2 * MS) * fleet.links.len() as u32 / call.places).await;
+    let costs = fleet.measure(SECOND.max(call.work * 30)).await;
+    println!("{} nodes: {costs:?}", fleet.links.len());
+    costs
+}
+
+fn costs_with_sleep(nodes: usize, callers: usize, call: Call) -> Costs {
+    simulate(async { costs(&Fleet::start(nodes, true).await, callers, call).await })
+}
+
+#[test]
+fn a_few_nodes_send_no_more_requests_if_their_store_can_wake() {
+    for (nodes, callers, bound) in [(2, 1, 7.3), (3, 1, 8.3), (3, 8, 4.2), (8, 1, 7.3)] {
+        on_both_stores(async |can_wake| {
+            let costs = costs(&Fleet::start(nodes, can_wake).await, callers, Call::of(5)).await;
+            at_most("requests", costs.requests, bound);
+        });
+    }
+}
+
+#[test]
+fn a_hold_of_a_hundred_nodes_costs_about_as_much_as_one_of_eight() {
+    let few = costs_with_sleep(8, 1, Call::of(5));
+    let many = costs_with_sleep(100, 1, Call::of(5));
+    at_most("entries", many.entries, 1.2 * few.entries);
+    at_most("requests", many.requests, 2.0 * few.requests);
+    at_most("loss of rate", few.rate / many.rate, 1.02);
+}
+
+#[test]
+#[ignore = "takes long"]
+fn that_also_holds_for_three_hundred_nodes_long_work_many_callers_and_semaphores() {
+    let semaphore = Call { places: 4, ..Call::of(20) };
+    let cases = [
+        (8, 300, 1, Call::of(5)),
+        (8, 48, 1, Call::of(120)),
+        (8, 30, 5, Call::of(5)),
+        (32, 100, 1, semaphore),
+    ];
+    for (few, many, callers, call) in cases {
+        let few = costs_with_sleep(few, callers, call);
+        let many = costs_with_sleep(many, callers, call);
+        at_most("entries", many.entries, 1.5 * few.entries);
+        at_most("requests", many.requests, 2.5 * few.requests);
+        at_most("loss of rate", few.rate / many.rate, 1.02);
+    }
+}
+
+#[test]
+#[ignore = "takes long"]
+fn during_long_holds_a_sleeper_sends_about_one_request_a_second() {
+    on_both_stores(async |can_wake| {
+        let costs = costs(&Fleet::start(48, can_wake).await, 1, Call::of(1_000)).await;
+        at_most("requests a second", costs.requests * costs.rate, 60.0);
+    });
+}
+
+#[test]
+fn the_loss_of_a_tenth_of_the_wake_ups_costs_no_time() {
+    let healthy = costs_with_sleep(20, 1, Call::of(20));
+    let lossy = simulate(async {
+        let fleet = Fleet::start(20, true).await;
+        fleet.links.iter().for_each(|link| link.state().wake_up_loss = 0.1);
+        costs(&fleet, 1, Call::of(20)).await
+    });
+    at_most("loss of rate", healthy.rate / lossy.rate, 1.05);
+}
+
+#[test]
+fn nodes_that_may_not_subscribe_to_wake_ups_stay_awake() {
+    let healthy = costs_with_sleep(20, 1, Call::of(20));
+    let deaf = simulate(async {
+        let fleet = Fleet::start(20, true).await;
+        fleet.links.iter().for_each(|link| link.state().refuses_wake_ups = true);
+        costs(&fleet, 1, Call::of(20)).await
+    });
+    at_most("loss of rate", healthy.rate / deaf.rate, 1.05);
+}
+
+#[test]
+fn nodes_that_cannot_wake_keep_their_place_among_those_that_sleep() {
+    simulate(async {
+        let fleet = Fleet::start(24, true).await;
+        fleet.links.iter().step_by(2).for_each(|link| link.state().can_wake = false);
+        let costs = costs(&fleet, 1, Call::of(20)).await;
+        at_most("time for a hold", 1.0 / costs.rate, 0.023);
+        at_most("longest wait", fleet.longest_wait(|_| true), 24 * 23 * MS);
+    });
+}
+
+#[test]
+#[ignore = "takes long"]
+fn the_fleet_sleeps_again_after_an_alarm() {
+    simulate(async {
+        let fleet = Fleet::start(100, true).await;
+        let before = costs(&fleet, 1, Call::of(20)).await;
+        // All nodes stall, so those that wake first find the lease free, and overtake the head.
+        for (number, link) in fleet.links.iter().enumerate() {
+            link.state().stalled_until =
+                tokio::time::Instant::now() + if number % 4 == 0 { MS } else { 5 * SECOND };
+        }
+        sleep(8 * SECOND).await;
+        let after = fleet.measure(SECOND).await;
+        at_most("entries", after.entries, 1.2 * before.entries);
+        at_most("loss of rate", before.rate / after.rate, 1.05);
+    });
+}

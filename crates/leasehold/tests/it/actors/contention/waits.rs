@@ -1,0 +1,207 @@
+//! The longest waits of callers, and the longest pauses of a lease, beside each kind of trouble.
+
+use super::fleet::{Call, Fleet, PATIENT, at_most, on_both_stores, simulate};
+use crate::actors::stage::{MS, SECOND};
+use std::time::Duration;
+use tokio::time::{Instant, sleep};
+
+fn longest(gaps: Vec<Duration>) -> Duration {
+    gaps.into_iter().max().unwrap()
+}
+
+#[test]
+fn twelve_nodes_are_served_in_order_two_round_trips_apart() {
+    on_both_stores(async |can_wake| {
+        let fleet = Fleet::start(12, can_wake).await;
+        fleet.loops(0..12, Call::of(20)).await;
+        at_most("longest gap", longest(fleet.gaps(100).await.split_off(12)), 2 * MS);
+        assert!(fleet.holds()[12..].is_sorted_by_key(|hold| hold.asked));
+    });
+}
+
+#[test]
+fn an_urgent_caller_passes_the_sleepers_and_a_modest_one_waits_behind_them() {
+    on_both_stores(async |can_wake| {
+        let fleet = Fleet::start(14, can_wake).await;
+        fleet.loops(2..14, Call::of(20)).await;
+        sleep(500 * MS).await;
+        for _ in 0..10 {
+            sleep(fleet.random_time(0..=200)).await;
+            assert!(fleet.hold(0, Call { priority: 1, ..Call::of(20) }).await);
+        }
+        at_most("longest wait", fleet.longest_wait(|node| node == 0), 100 * MS);
+        assert!(!fleet.hold(1, Call { priority: -1, wait: SECOND, ..Call::of(20) }).await);
+    });
+}
+
+#[test]
+#[ignore = "takes long"]
+fn a_node_that_keeps_stalling_is_served() {
+    for readers in [0, 6] {
+        on_both_stores(async |can_wake| {
+            let fleet = Fleet::start(14, can_wake).await;
+            fleet.loops(0..14 - readers, Call::of(20)).await;
+            fleet.loops(14 - readers..14, Call { is_shared: true, ..Call::of(20) }).await;
+            sleep(500 * MS).await;
+            fleet.keep_stalling(0);
+            sleep(8 * SECOND).await;
+            at_most("longest wait", fleet.longest_wait(|_| true), 2_200 * MS);
+        });
+    }
+}
+
+#[test]
+#[ignore = "takes long"]
+fn a_far_node_is_served() {
+    on_both_stores(async |can_wake| {
+        let fleet = Fleet::start(14, can_wake).await;
+        fleet.links[0].state().round_trip = 150 * MS;
+        fleet.loops(0..14, Call::of(20)).await;
+        sleep(8 * SECOND).await;
+        at_most("longest wait", fleet.longest_wait(|_| true), 2_200 * MS);
+    });
+}
+
+#[test]
+#[ignore = "takes long"]
+fn a_fleet_in_which_all_are_slow_keeps_its_order() {
+    on_both_stores(async |can_wake| {
+        let fleet = Fleet::start(14, can_wake).await;
+        fleet.links.iter().for_each(|link| link.state().round_trip = 150 * MS);
+        fleet.loops(0..14, Call::of(20)).await;
+        sleep(20 * SECOND).await;
+        println!("{:?}", fleet.measure(40 * SECOND).await);
+        // A hold takes about four round trips.
+        at_most("longest wait", fleet.longest_wait(|_| true), 2 * 14 * 620 * MS);
+    });
+}
+
+#[test]
+#[ignore = "takes long"]
+fn writers_and_readers_take_turns() {
+    for (writers, bound) in [(8, 350), (20, 600)] {
+        on_both_stores(async |can_wake| {
+            let fleet = Fleet::start(writers + 6, can_wake).await;
+            fleet.loops(0..writers, Call::of(20)).await;
+            fleet.loops(writers..writers + 6, Call { is_shared: true, ..Call::of(20) }).await;
+            sleep(4 * SECOND).await;
+            at_most("longest wait", fleet.longest_wait(|_| true), bound * MS);
+        });
+    }
+}
+
+#[test]
+#[ignore = "takes long"]
+fn a_second_without_events_delays_nobody_for_long() {
+    for deaf_nodes in [1, 12] {
+        on_both_stores(async |can_wake| {
+            let fleet = Fleet::start(12, can_wake).await;
+            fleet.loops(0..12, Call::of(20)).await;
+            sleep(500 * MS).await;
+            fleet.links[..deaf_nodes]
+                .iter()
+                .for_each(|link| link.state().deaf_until = Instant::now() + SECOND);
+            sleep(5 * SECOND).await;
+            at_most("longest wait", fleet.longest_wait(|_| true), 2 * SECOND);
+        });
+    }
+}
+
+#[test]
+#[ignore = "takes long"]
+fn two_hundred_callers_on_ten_nodes_are_served_in_turn() {
+    on_both_stores(async |can_wake| {
+        let fleet = Fleet::start(10, can_wake).await;
+        for node in 0..10 {
+            for _ in 0..20 {
+                fleet.loops(node..node + 1, Call::of(5)).await;
+            }
+        }
+        sleep(3_500 * MS).await;
+        at_most("longest wait", fleet.longest_wait(|_| true), 1_800 * MS);
+    });
+}
+
+/// Nobody arrives after the deaths, so only those who wait already can notice them.
+#[test]
+fn the_lease_passes_dead_waiters() {
+    for (nodes, dead, bound) in [(12, 1, 130), (7, 4, 450), (12, 3, 330), (12, 4, 2_200), (60, 57, 3_230)] {
+        on_both_stores(async |can_wake| {
+            let fleet = Fleet::start(nodes, can_wake).await;
+            fleet.line_up(nodes, 3 * SECOND, |_| PATIENT).await;
+            fleet.kill(1..1 + dead);
+            let gaps = fleet.gaps(nodes - dead).await;
+            println!("{dead} of {nodes}: idle for {:?}", gaps.iter().sum::<Duration>());
+            at_most("longest pause", longest(gaps), bound * MS);
+        });
+    }
+}
+
+#[test]
+fn callers_with_a_short_wait_get_a_free_lease_behind_dead_waiters() {
+    on_both_stores(async |can_wake| {
+        let fleet = Fleet::start(12, can_wake).await;
+        fleet.line_up(11, SECOND, |_| PATIENT).await;
+        fleet.kill(1..11);
+        fleet.gaps(1).await;
+        for wait in [600, 600, 30, 1] {
+            assert!(fleet.hold(11, Call { wait: wait * MS, ..Call::of(0) }).await, "{wait} ms");
+        }
+    });
+}
+
+#[test]
+fn jobs_of_cron_follow_each_other_without_a_pause() {
+    on_both_stores(async |can_wake| {
+        let fleet = Fleet::start(50, can_wake).await;
+        fleet.line_up(50, 3 * SECOND, |_| PATIENT).await;
+        at_most("idle time", fleet.gaps(50).await.iter().sum(), 250 * MS);
+    });
+}
+
+#[test]
+fn sleepers_take_over_from_waiters_that_have_given_up() {
+    let choices: [fn(usize) -> bool; 2] = [|node| node % 2 == 1, |node| (1..=20).contains(&node)];
+    for is_hasty in choices {
+        on_both_stores(async |can_wake| {
+            let fleet = Fleet::start(40, can_wake).await;
+            fleet.line_up(40, 3 * SECOND, |node| if is_hasty(node) { 2_700 * MS } else { PATIENT }).await;
+            at_most("longest pause", longest(fleet.gaps(20).await), 400 * MS);
+        });
+    }
+}
+
+/// Nobody is slow or dead. In the order of arrival, a caller waits for one hold of 22 ms for each other node.
+#[test]
+#[ignore = "takes long"]
+fn patient_callers_do_not_starve_beside_those_that_give_up() {
+    let mut worst = Vec::new();
+    for nodes in std::env::var("NODES").unwrap().split(',').map(|n| n.parse().unwrap()) {
+        for can_wake in [std::env::var("WAKE").is_ok()] {
+            let mut waits = Vec::new();
+            for seed in 0..3 {
+                simulate(async {
+                    let fleet = Fleet::with_seed(nodes, can_wake, seed).await;
+                    for node in 0..nodes {
+                        let is_hasty = node % 2 == 1;
+                        fleet.spawn_loop(node, move |fleet| Call {
+                            wait: if is_hasty { fleet.random_time(5..=300) } else { PATIENT },
+                            ..Call::of(20)
+                        });
+                        sleep(2 * MS).await;
+                    }
+                    let c = fleet.measure(4 * SECOND).await;
+                    waits.push(format!(
+                        "{:?} r{:.0} q{:.0} e{:.0}",
+                        fleet.longest_wait(|node| node % 2 == 0),
+                        c.rate,
+                        c.requests,
+                        c.entries
+                    ));
+                });
+            }
+            worst.push(format!("{nodes} {can_wake} {waits:?}"));
+        }
+    }
+    println!("{}", worst.join("\n"));
+}
