@@ -24,6 +24,7 @@
 //! | `entries` | which sharers use one roster entry |
 //! | `turns` | which exclusive callers use one roster entry |
 //! | `congestion` | detects when the roster overloads the store |
+//! | `departures` | which other nodes have callers that give up |
 //! | `id` | the format of the ids of roster entries |
 //! | `small_map` | a map whose only entry costs no allocation |
 //!
@@ -48,12 +49,16 @@
 //! living waiter whose entry has expired joins again at the end. A `hold_scoped` that is no longer polled can
 //! keep a free lease waiting for two ttls.
 //!
+//! If more than eight nodes wait and the store can wake them, only the first four watch the lease. If all of
+//! those crash, the others notice it within two seconds; see `sleep`.
+//!
 //! The waiters of a semaphore ask at the same time, so the second may get a place before the first, which
 //! keeps its position. `turns` has the bounds for long queues.
 
 mod arbiter;
 mod choice;
 mod congestion;
+mod departures;
 mod entries;
 mod hints;
 mod id;

@@ -42,6 +42,7 @@ pub(crate) use sharers::Blocker;
 use super::{
     choice::{Access, Demand, ONLY_PLACE, should_read_places},
     congestion::Congestion,
+    departures::{Departures, RECENT_GIVE_UP},
     entries::SharedEntries,
     hints::Hints,
     id::QueueId,
@@ -68,8 +69,6 @@ use std::{
 
 /// For how long a place stays free before the first nodes check whether those ahead still wait.
 const FIRST_RECHECK_DELAY: Duration = Duration::from_millis(10);
-/// For how long after a local caller has given up the queue expects other nodes' callers to give up too.
-const RECENT_GIVE_UP: Duration = Duration::from_secs(5);
 /// How long an offer usually waits for a read of the roster. After that, progress matters more than fairness.
 const ROSTER_READ_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -225,8 +224,7 @@ pub(super) struct Arbiter {
     sleep: Sleep,
     /// Whether the store can wake sleepers.
     pub(super) can_be_woken: bool,
-    /// When a read last showed that a waiter of another node had given up.
-    departure_seen_at: Option<Moment>,
+    departures: Departures,
     /// Whether another node had used the last lease that came back to this node, which predicts the next.
     pub(super) is_copy_likely_outdated: bool,
     /// Whether that prediction was needed, so that the next grant must correct it.
@@ -272,7 +270,7 @@ impl Arbiter {
             is_watching: false,
             sleep: Sleep::new(config.places),
             can_be_woken: false,
-            departure_seen_at: None,
+            departures: Departures::default(),
             is_copy_likely_outdated: false,
             has_used_prediction: false,
             reading_lease_since: None,
@@ -435,6 +433,7 @@ impl Arbiter {
             self.config.replica.clone()
         };
         self.local_window.on_granted();
+        self.departures.reset_back_off();
         self.refusals = 0;
         self.end_offer(now, key, Some(Held { by, fence, remaining, reserved: false }));
         let grant = self.new_grant(id, idle, access.is_shared());
@@ -496,6 +495,11 @@ impl Arbiter {
         let is_overtaken = grant.is_new && !can_join && self.roster.is_overtaken_by(grant.attempt);
         if is_overtaken && let Some(window) = self.local_window.on_overtaken(now, self.reads.latency) {
             self.actions.push(Action::Extend(window));
+        }
+
+        self.departures.on_grant(grant.attempt);
+        if is_overtaken && self.departures.on_overtaken(now) {
+            self.reads.is_requested = true;
         }
 
         let was_first = self.first_in_line().is_some();
@@ -602,9 +606,10 @@ impl Arbiter {
                 let sharers = self.waiters.values().filter(|waiter| waiter.access.is_shared());
                 local_entries.extend(sharers.map(|waiter| waiter.id));
             }
-            let has_anyone_left = self.roster.on_read(now, head, &local_entries);
-            if has_anyone_left && self.is_watching {
-                self.departure_seen_at = Some(now);
+            let vanished_entries = self.roster.on_read(now, head, &local_entries);
+            // Without a watch, they may have been served unobserved.
+            if self.is_watching {
+                self.departures.on_vanished(now, vanished_entries);
             }
         }
     }
@@ -861,19 +866,17 @@ impl Arbiter {
     /// Returns when to read the roster again while a place stays free.
     ///
     /// The first reads are staggered. With up to two nodes ahead, this node waits [`FIRST_RECHECK_DELAY`],
-    /// and each further node ahead adds one `stride`. If callers have recently given up and withdrawn their
-    /// entries, any node may now be first, so there is no delay.
+    /// and each further node ahead adds one `stride`. If local callers have recently given up, or those of
+    /// as many nodes as are ahead, this node may now be first, so there is no delay.
     ///
     /// Later reads back off: each waits as long as the place had been free at the previous read, and at least
     /// half a `stride`.
     fn next_recheck(&self, free_since: Moment, ahead: Ahead) -> Moment {
         let stride = self.config.stride;
-        let callers_are_giving_up = self
-            .congestion
-            .gave_up_at
-            .max(self.departure_seen_at.filter(|_| knob("DEP") > 0))
-            .is_some_and(|at| free_since.since(at) < RECENT_GIVE_UP);
-        let first = if callers_are_giving_up && !self.should_move_up() {
+        let callers_are_giving_up =
+            self.congestion.gave_up_at.is_some_and(|at| free_since.since(at) < RECENT_GIVE_UP);
+        let may_be_first = callers_are_giving_up || ahead.nodes as usize <= self.departures.nodes(free_since);
+        let first = if may_be_first && !self.should_move_up() {
             free_since
         } else {
             free_since.after(FIRST_RECHECK_DELAY + stride * ahead.nodes.saturating_sub(2))
@@ -931,11 +934,13 @@ impl Arbiter {
         self.is_due_or_wake(now, since.after(within))
     }
 
-    /// Reads a plain lease of which the queue knows nothing, beside a read of the roster that begins now. A lease
-    /// that only this node uses is not read, because that request would be wasted.
+    /// Reads a plain lease of which the queue knows nothing, beside a read of the roster that begins now. That
+    /// request would be wasted if only this node uses the lease, or if the caller has to queue anyway.
     fn read_lease_if_outdated(&mut self, now: Moment, key: Key) {
-        let is_unknown = matches!(&self.places[..], [only] if !only.is_known()) && !self.is_watching;
-        if !is_unknown || self.reads.in_flight_since().is_some() || self.waiters[&key].access.is_shared() {
+        let is_unknown = matches!(&self.places[..], [only] if !only.is_known());
+        let is_alone = !self.roster.is_contended() && !self.is_watching;
+        let is_exclusive = !self.waiters[&key].access.is_shared();
+        if !(is_unknown && is_alone && is_exclusive) || self.reads.in_flight_since().is_some() {
             return;
         }
         self.has_used_prediction = true;
@@ -1125,8 +1130,4 @@ pub(crate) fn held_in(record: &LeaseRecord) -> Option<Held> {
         remaining: record.remaining(),
         reserved: record.claim().is_none(),
     })
-}
-
-fn knob(name: &str) -> u32 {
-    std::env::var(name).ok().and_then(|v| v.parse().ok()).unwrap_or(0)
 }

@@ -176,14 +176,14 @@ impl Roster {
     }
 
     /// Replaces the copy with a new read. Entries of this queue that are not in `local_waiters` are being
-    /// withdrawn, and are skipped. Returns whether a waiter of another node has left without a grant that this
-    /// queue has seen.
+    /// withdrawn, and are skipped. Returns the exclusive entries of other nodes that are gone without a grant
+    /// that this queue has seen.
     pub(super) fn on_read(
         &mut self,
         now: Moment,
         RosterHead { candidacies, tail }: RosterHead,
         local_waiters: &HashSet<AttemptId>,
-    ) -> bool {
+    ) -> Vec<AttemptId> {
         self.reads += 1;
         self.served.retain(|_, until| now < *until);
         self.is_contended = candidacies.iter().any(|entry| QueueId::of(entry.id) != self.local_queue);
@@ -221,7 +221,7 @@ impl Roster {
             });
         }
         self.length = self.entries.len() + tail.map_or(0, |tail| tail.length);
-        old_entries.values().any(|entry| entry.queue() != self.local_queue)
+        old_entries.into_keys().filter(|id| !id.is_shared() && QueueId::of(*id) != self.local_queue).collect()
     }
 
     /// Returns whether the entry stands for a waiter that has neither left nor been served.

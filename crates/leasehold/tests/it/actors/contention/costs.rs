@@ -2,7 +2,7 @@
 
 use super::fleet::{Call, Costs, Fleet, at_most, on_both_stores, simulate};
 use crate::actors::stage::{MS, SECOND};
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
 /// Each node has `callers` in a loop.
 async fn costs(fleet: &std::sync::Arc<Fleet>, callers: usize, call: Call) -> Costs {
@@ -23,6 +23,7 @@ fn costs_with_sleep(nodes: usize, callers: usize, call: Call) -> Costs {
 }
 
 #[test]
+#[ignore = "takes long"]
 fn a_few_nodes_send_no_more_requests_if_their_store_can_wake() {
     for (nodes, callers, bound) in [(2, 1, 7.3), (3, 1, 8.3), (3, 8, 4.2), (8, 1, 7.3)] {
         on_both_stores(async |can_wake| {
@@ -33,6 +34,7 @@ fn a_few_nodes_send_no_more_requests_if_their_store_can_wake() {
 }
 
 #[test]
+#[ignore = "takes long"]
 fn a_hold_of_a_hundred_nodes_costs_about_as_much_as_one_of_eight() {
     let few = costs_with_sleep(8, 1, Call::of(5));
     let many = costs_with_sleep(100, 1, Call::of(5));
@@ -43,7 +45,7 @@ fn a_hold_of_a_hundred_nodes_costs_about_as_much_as_one_of_eight() {
 
 #[test]
 #[ignore = "takes long"]
-fn that_also_holds_for_three_hundred_nodes_long_work_many_callers_and_semaphores() {
+fn extended_costs_stay_flat_with_300_nodes_long_work_many_callers_and_semaphores() {
     let semaphore = Call { places: 4, ..Call::of(20) };
     let cases = [
         (8, 300, 1, Call::of(5)),
@@ -62,7 +64,7 @@ fn that_also_holds_for_three_hundred_nodes_long_work_many_callers_and_semaphores
 
 #[test]
 #[ignore = "takes long"]
-fn during_long_holds_a_sleeper_sends_about_one_request_a_second() {
+fn extended_during_long_holds_a_sleeper_sends_about_one_request_a_second() {
     on_both_stores(async |can_wake| {
         let costs = costs(&Fleet::start(48, can_wake).await, 1, Call::of(1_000)).await;
         at_most("requests a second", costs.requests * costs.rate, 60.0);
@@ -110,12 +112,36 @@ fn the_fleet_sleeps_again_after_an_alarm() {
         let before = costs(&fleet, 1, Call::of(20)).await;
         // All nodes stall, so those that wake first find the lease free, and overtake the head.
         for (number, link) in fleet.links.iter().enumerate() {
-            link.state().stalled_until =
-                tokio::time::Instant::now() + if number % 4 == 0 { MS } else { 5 * SECOND };
+            link.state().stalled_until = Instant::now() + if number % 4 == 0 { MS } else { 5 * SECOND };
         }
         sleep(8 * SECOND).await;
         let after = fleet.measure(SECOND).await;
         at_most("entries", after.entries, 1.2 * before.entries);
         at_most("loss of rate", before.rate / after.rate, 1.05);
+    });
+}
+
+#[test]
+fn a_name_that_returns_is_read_beside_its_roster_and_a_name_of_one_node_is_not() {
+    on_both_stores(async |can_wake| {
+        let fleet = Fleet::start(2, can_wake).await;
+        // Returns the round trips and the requests of a hold whose node has no recent copy of the roster.
+        let hold = async |node: usize| {
+            sleep(100 * MS).await;
+            let began = Instant::now();
+            let requests = fleet.links[node].state().requests;
+            assert!(fleet.hold(node, Call::of(0)).await);
+            (began.elapsed().as_millis(), fleet.links[node].state().requests - requests)
+        };
+        hold(0).await;
+        assert_eq!(hold(0).await, (3, 3));
+        hold(1).await;
+        assert_eq!(hold(0).await, (4, 4), "the first return is not foreseen");
+        for _ in 0..3 {
+            hold(1).await;
+            assert_eq!(hold(0).await, (3, 4));
+        }
+        assert_eq!(hold(0).await, (3, 4));
+        assert_eq!(hold(0).await, (3, 3));
     });
 }

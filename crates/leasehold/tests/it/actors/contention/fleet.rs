@@ -128,7 +128,9 @@ impl Fleet {
         let work = async |fence: u64| {
             has_run = true;
             let _working = self.begin(waiter, call, fence);
-            sleep(call.work).await;
+            if !call.work.is_zero() {
+                sleep(call.work).await;
+            }
             self.links[node].running().await;
             Ok::<_, BoxError>(())
         };
@@ -219,7 +221,7 @@ impl Fleet {
             let fleet = self.clone();
             tokio::spawn(async move {
                 fleet.hold(node, call).await;
-                drop(fleet.nodes[node].shutdown(5 * SECOND).await);
+                let _ = fleet.nodes[node].shutdown(5 * SECOND).await;
                 fleet.links[node].state().is_cut = true;
             });
             sleep(5 * MS).await;

@@ -1,6 +1,6 @@
 //! The longest waits of callers, and the longest pauses of a lease, beside each kind of trouble.
 
-use super::fleet::{Call, Fleet, PATIENT, at_most, on_both_stores, simulate};
+use super::fleet::{Call, Fleet, PATIENT, at_most, on_both_stores};
 use crate::actors::stage::{MS, SECOND};
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
@@ -172,36 +172,34 @@ fn sleepers_take_over_from_waiters_that_have_given_up() {
 }
 
 /// Nobody is slow or dead. In the order of arrival, a caller waits for one hold of 22 ms for each other node.
+fn check_patient_beside_hasty(nodes: usize, seed: u64, time: Duration) {
+    on_both_stores(async |can_wake| {
+        let fleet = Fleet::with_seed(nodes, can_wake, seed).await;
+        for node in 0..nodes {
+            let is_hasty = node % 2 == 1;
+            fleet.spawn_loop(node, move |fleet| Call {
+                wait: if is_hasty { fleet.random_time(5..=300) } else { PATIENT },
+                ..Call::of(20)
+            });
+            sleep(2 * MS).await;
+        }
+        println!("{nodes} nodes: {:?}", fleet.measure(time).await);
+        at_most("longest wait", fleet.longest_wait(|node| node % 2 == 0), 600 * MS);
+    });
+}
+
 #[test]
 #[ignore = "takes long"]
 fn patient_callers_do_not_starve_beside_those_that_give_up() {
-    let mut worst = Vec::new();
-    for nodes in std::env::var("NODES").unwrap().split(',').map(|n| n.parse().unwrap()) {
-        for can_wake in [std::env::var("WAKE").is_ok()] {
-            let mut waits = Vec::new();
-            for seed in 0..3 {
-                simulate(async {
-                    let fleet = Fleet::with_seed(nodes, can_wake, seed).await;
-                    for node in 0..nodes {
-                        let is_hasty = node % 2 == 1;
-                        fleet.spawn_loop(node, move |fleet| Call {
-                            wait: if is_hasty { fleet.random_time(5..=300) } else { PATIENT },
-                            ..Call::of(20)
-                        });
-                        sleep(2 * MS).await;
-                    }
-                    let c = fleet.measure(4 * SECOND).await;
-                    waits.push(format!(
-                        "{:?} r{:.0} q{:.0} e{:.0}",
-                        fleet.longest_wait(|node| node % 2 == 0),
-                        c.rate,
-                        c.requests,
-                        c.entries
-                    ));
-                });
-            }
-            worst.push(format!("{nodes} {can_wake} {waits:?}"));
+    check_patient_beside_hasty(12, 0, 4 * SECOND);
+}
+
+#[test]
+#[ignore = "takes long"]
+fn extended_patient_callers_do_not_starve_in_fleets_of_other_sizes() {
+    for nodes in [4, 8, 12, 20] {
+        for seed in 1..4 {
+            check_patient_beside_hasty(nodes, seed, 6 * SECOND);
         }
     }
-    println!("{}", worst.join("\n"));
 }
