@@ -50,7 +50,7 @@ use crate::{
 };
 use cache::LeaseCache;
 use dyn_driver::DynDriver;
-use floor::NoFloor;
+use floor::LastFloor;
 use futures_util::TryStreamExt;
 use name_locks::NameLocks;
 use overlap::Overlaps;
@@ -95,7 +95,7 @@ struct Shared {
     sharer_locks: NameLocks,
     /// The renewals of shared leases that are in flight.
     overlaps: Overlaps,
-    no_floor: NoFloor,
+    last_floor: LastFloor,
     /// Whether [`Shared::announce_marks`] has succeeded.
     has_announced_marks: AtomicBool,
 }
@@ -167,7 +167,7 @@ impl ErasedStore {
             gates: SharedGates::default(),
             sharer_locks: NameLocks::default(),
             overlaps: Overlaps::default(),
-            no_floor: NoFloor::default(),
+            last_floor: LastFloor::default(),
             has_announced_marks: AtomicBool::new(false),
         });
         let sweeper = Arc::new(Sweeper::new(shared.clone()));

@@ -422,8 +422,10 @@ impl Lease {
     /// * So that short-lived processes sweep too, the first such hold of a process waits for a sweep that is
     ///   due, for at most a second or a quarter of its ttl. If a listing takes longer, and no process lives
     ///   that long, run `leasehold prune`.
-    /// * If the store has many names without the setting, sweeps pause for ten times as long as it takes to
-    ///   list those, so names go later. Prune them once.
+    /// * Sweeps pause for ten times as long as they spend on anything but names that are about to go, and
+    ///   names then go later. That includes names without the setting, which you can prune once, and names
+    ///   that are not due within 30 s. On Redis, it includes the scan of all other keys that is needed in a
+    ///   Cluster, or once a name with the setting has passed a fence check in the store.
     ///
     /// Some stores keep a remainder, which only `leasehold prune --retired` removes. **A bucket keeps a
     /// tombstone of 40 bytes for each name**, and each sweep lists those. ZooKeeper keeps the nodes of the
@@ -444,9 +446,9 @@ impl Lease {
     ///   busy, the check accepts that request's token, which a former term may also have had. A check in your
     ///   own database does not have this gap.
     /// * On the memory, SQLite, etcd and Consul stores, a new name can refuse further [sharers](Self::shared)
-    ///   until its first renewal, if two sweeps pass before that. This needs a ttl of over 45 s, and also
-    ///   affects names without the setting. Expect the same on Kubernetes and S3, which expire leases as
-    ///   Consul does.
+    ///   until its first renewal, if two sweeps pass before that. This needs a ttl of over 36 s, or 45 s on
+    ///   Consul, and also affects names without the setting. Expect the same on Kubernetes and S3, which
+    ///   expire leases as Consul does.
     ///
     /// # Cost and permissions
     ///

@@ -8,6 +8,9 @@
 //! So a token is high enough if its entry was created within `NOTICE` of reading the floor. A request that
 //! took longer may create the entry after the name was used and forgotten. Such a token is never handed out,
 //! and the next term takes its token from the floor again.
+//!
+//! A process reuses the floor for [`REUSE`], together with the time at which it was read. To that rule, a
+//! request with a reused floor is only a slower request.
 
 use super::{Shared, cache::Snapshot};
 use crate::{
@@ -29,7 +32,7 @@ use tokio::time::Instant;
 pub(super) const NOTICE: Duration = Duration::from_secs(forget::MIN_TIME.as_secs() / 2);
 /// How long a floor is relied on after it was read. The rest of [`NOTICE`] allows for the rates of clocks.
 const TRUST: Duration = Duration::from_secs(12);
-/// How long the finding that a store has no floor is reused. It saves a read for each new name.
+/// How long a floor, or the finding that the store has none, is reused. It saves a read for each new name.
 const REUSE: Duration = Duration::from_secs(3);
 
 /// The value of the floor's entry.
@@ -44,7 +47,7 @@ pub(super) struct Floor {
     /// How many sweeps have begun since one was complete.
     #[serde(default)]
     pub(super) unfinished: u32,
-    /// The shortest time between sweeps, in seconds, if the store has many leases that stay.
+    /// The shortest time between sweeps, in seconds, if they waste much time.
     #[serde(default)]
     pub(super) pause_s: u64,
 }
@@ -88,14 +91,25 @@ impl ReadTime {
     }
 }
 
-/// When this process last found that the store has no floor, because nobody has asked it to forget a name.
-#[derive(Debug, Default)]
-pub(super) struct NoFloor(Mutex<Option<ReadTime>>);
+/// The floor as a read has found it.
+#[derive(Debug, Clone, Copy)]
+struct Reading {
+    floor: Option<Fence>,
+    read_time: ReadTime,
+    /// Whether the read was denied. That counts as no floor, except for a request that asks for forgetting.
+    is_denied: bool,
+}
 
-impl NoFloor {
-    /// Returns the time of the finding, if the present request may reuse it.
-    fn recent_finding(&self) -> Option<ReadTime> {
-        lock(&self.0).filter(|read_time| read_time.elapsed() < REUSE && forget::time().is_none())
+/// The last [`Reading`] of this process.
+#[derive(Debug, Default)]
+pub(super) struct LastFloor(Mutex<Option<Reading>>);
+
+impl LastFloor {
+    /// Returns the reading, if the present request may reuse it.
+    fn recent(&self) -> Option<Reading> {
+        let reading = (*lock(&self.0))?;
+        let must_fail = reading.is_denied && forget::time().is_some();
+        (reading.read_time.elapsed() < REUSE && !must_fail).then_some(reading)
     }
 
     pub(super) fn clear(&self) {
@@ -111,44 +125,49 @@ impl Shared {
         Ok(Floor { format, ..floor })
     }
 
-    /// Reads the floor, unless the store had none a moment ago.
-    async fn read_floor(&self) -> Result<(Floor, ReadTime), DriverError> {
-        if let Some(read_time) = self.no_floor.recent_finding() {
-            return Ok((Floor::default(), read_time));
+    /// Reads the floor, unless that was done a moment ago.
+    async fn recent_floor(&self) -> Result<Reading, DriverError> {
+        if let Some(reading) = self.last_floor.recent() {
+            return Ok(reading);
         }
         let read_time = ReadTime::now();
-        Ok((self.on_floor_read(self.find(&Floor::key()).await, read_time)?, read_time))
+        Ok(self.on_floor_read(self.find(&Floor::key()).await, read_time)?.0)
     }
 
-    /// Like [`read_floor`](Self::read_floor), and lists the marks of a lease in the same request.
-    async fn read_floor_and_marks(&self, name: &LeaseName) -> Result<(Floor, ReadTime, Listed), DriverError> {
+    /// Like [`recent_floor`](Self::recent_floor), and lists the marks of a lease in the same request.
+    async fn recent_floor_and_marks(&self, name: &LeaseName) -> Result<(Reading, Listed), DriverError> {
         let group = Selection::Group(name.as_str());
         let no_effect = |error: DriverError| error.with_unknown(false);
-        if let Some(read_time) = self.no_floor.recent_finding() {
+        if let Some(reading) = self.last_floor.recent() {
             let marks = self.driver.list(Collection::FenceMark, group).await.map_err(no_effect)?;
-            return Ok((Floor::default(), read_time, marks));
+            return Ok((reading, marks));
         }
         let read_time = ReadTime::now();
         let (marks, found) = self.driver.list_and_get(Collection::FenceMark, group, &Floor::key()).await;
         let marks = marks.map_err(no_effect)?;
-        Ok((self.on_floor_read(found, read_time)?, read_time, marks))
+        Ok((self.on_floor_read(found, read_time)?.0, marks))
     }
 
-    /// Parses the answer to a read of the floor, and remembers whether there is none.
-    fn on_floor_read(&self, found: Found, read_time: ReadTime) -> Result<Floor, DriverError> {
-        let entry = match found {
-            // Credentials that are limited to single leases cannot read the floor, and must keep working.
-            Err(error) if *error.kind() == StoreErrorKind::Denied && forget::time().is_none() => None,
-            entry => entry.map_err(|error| error.with_unknown(false))?,
-        };
-        *lock(&self.no_floor.0) = entry.is_none().then_some(read_time);
-        self.parse_floor(entry.as_ref())
+    /// Parses the answer to a read of the floor, and remembers it.
+    fn on_floor_read(&self, found: Found, read_time: ReadTime) -> Result<(Reading, Floor), DriverError> {
+        let is_denied = found.as_ref().is_err_and(|error| *error.kind() == StoreErrorKind::Denied);
+        // Credentials that are limited to single leases cannot read the floor, and must keep working.
+        let found = if is_denied && forget::time().is_none() { Ok(None) } else { found };
+        let stored = self.parse_floor(found.map_err(|error| error.with_unknown(false))?.as_ref())?;
+        let reading = Reading { floor: stored.floor, read_time, is_denied };
+        *lock(&self.last_floor.0) = Some(reading);
+        Ok((reading, stored))
     }
 
     /// Returns whether a lease with this token may have been forgotten.
     pub(super) async fn may_be_forgotten(&self, fence: Fence) -> Result<bool, DriverError> {
-        let (floor, _) = Box::pin(self.read_floor()).await?;
-        Ok(Some(fence) <= floor.forgotten)
+        // A token that the floor did not cover a moment ago is safe. Any other may have been forgotten since.
+        if self.last_floor.recent().is_some_and(|reading| reading.floor < Some(fence)) {
+            return Ok(false);
+        }
+        let read_time = ReadTime::now();
+        let (_, stored) = self.on_floor_read(Box::pin(self.find(&Floor::key())).await, read_time)?;
+        Ok(Some(fence) <= stored.forgotten)
     }
 
     /// Before a lease without an entry, or with a young one, is acquired, tells `snapshot` which tokens the
@@ -176,18 +195,17 @@ impl Shared {
         name: &LeaseName,
         snapshot: &mut Snapshot,
     ) -> Result<ReadTime, DriverError> {
-        let (floor, read_time, marks) = if snapshot.version.is_some() {
-            let (floor, read_time) = self.read_floor().await?;
-            (floor, read_time, Listed::new())
+        let (reading, marks) = if snapshot.version.is_some() {
+            (self.recent_floor().await?, Listed::new())
         } else {
             // The entry may have been deleted by hand, so only the marks show how high the counter was.
-            self.read_floor_and_marks(name).await?
+            self.recent_floor_and_marks(name).await?
         };
 
         let lease = Arc::make_mut(&mut snapshot.lease);
         lease.fence = lease.fence.max(self.highest_mark(&marks));
-        lease.set_floor(floor.floor);
-        Ok(read_time)
+        lease.set_floor(reading.floor);
+        Ok(reading.read_time)
     }
 
     /// Before a request is granted the token of a first term that it has not begun itself, checks that token.

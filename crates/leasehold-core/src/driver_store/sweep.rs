@@ -3,6 +3,10 @@
 //! Each process that has made such a request takes part. They take turns through the ttl of the entry that has
 //! the [floor](super::floor): whoever finds it expired writes it again, and lists all leases. The turn only
 //! saves work. Each removal is conditional, so sweeps may overlap, stall or end at any point.
+//!
+//! The next turn comes later if a sweep has [wasted](Costs::waste) much time, so that all sweeps together
+//! waste about a tenth of the time. The names that go never count as waste: otherwise, each pause would
+//! collect more of them, and make the next pause longer.
 
 use super::{
     Shared,
@@ -39,7 +43,7 @@ const ROUNDING: Duration = Duration::from_secs(2);
 /// The pause before the turn is read again, beyond its remaining time. It keeps a late expiry from being
 /// polled in a tight loop.
 const EXPIRY_LAG: Duration = Duration::from_millis(250);
-/// Sweeps pause for so many times as long as they take to read the leases that stay.
+/// Sweeps pause for so many times as long as they have wasted.
 const PAUSE_FACTOR: u32 = 10;
 /// The first write of a long sweep's end may find that the turn has expired.
 const FINISH_ATTEMPTS: usize = 2;
@@ -146,12 +150,42 @@ pub(super) async fn sweep(
         floor,
         written_at: Instant::now(),
         marks: None,
+        costs: Costs::default(),
         failure: None,
     };
     if sweep.write_floor().await? && (time_left.is_none() || takes_over) {
         sweep.run().await?;
     }
     Ok(sweep.ttl().saturating_sub(sweep.written_at.elapsed()))
+}
+
+/// What a sweep has spent its time on, apart from the names that go.
+#[derive(Default)]
+struct Costs {
+    /// The wait for the first page of leases, and the other listings. A driver may look through all keys of
+    /// its server here, also those of other programs.
+    search: Duration,
+    /// The share of the leases that stay in the time of each page.
+    staying: Duration,
+}
+
+impl Costs {
+    /// Returns how much of a sweep's `total` time was wasted.
+    fn waste(&self, total: Duration) -> Duration {
+        let useful = total.saturating_sub(self.search + self.staying);
+        // The search also finds the names that go, which takes less time than reading and removing them.
+        self.staying + self.search.saturating_sub(useful)
+    }
+}
+
+/// What a sweep has decided for a page of leases.
+#[derive(Default)]
+struct Plan {
+    swaps: Vec<Swap>,
+    /// The highest token that a later sweep may have to forget.
+    highest: Option<Fence>,
+    /// How many leases go within the shortest time that can be asked for. The others stay.
+    going: usize,
 }
 
 /// The state of one sweep.
@@ -167,6 +201,7 @@ struct Sweep<'a> {
     written_at: Instant,
     /// The removals of the marks of each lease, loaded on first use.
     marks: Option<HashMap<Arc<str>, Vec<Swap>>>,
+    costs: Costs,
     /// An error of a single entry. It must not keep the later ones from being removed.
     failure: Option<DriverError>,
 }
@@ -177,20 +212,20 @@ impl Sweep<'_> {
         let mut pages = paced(shared.driver.pages(Collection::Lease, ""));
         let started_at = Instant::now();
         let mut has_removed = false;
-        let mut listed = 0;
-        let mut lasting = 0;
-        while let Some(page) = pages.try_next().await? {
-            listed += page.len();
+        let mut page = pages.try_next().await?;
+        self.costs.search = started_at.elapsed();
+        let mut page_started_at = Instant::now();
+        while let Some(leases) = page {
             // Some drivers report a failed request for each of its entries.
-            let mut errors = page.iter().filter_map(|(_, entry)| entry.as_ref().err());
+            let mut errors = leases.iter().filter_map(|(_, entry)| entry.as_ref().err());
             if let Some(error) = errors.find(|error| !error.is_unreadable()) {
                 self.failure = Some(error.clone());
             }
-            let values = page.iter().filter_map(|(_, entry)| Some(&entry.as_ref().ok()?.value));
-            lasting += values.filter(|value| !Lease::mentions_forgetting(value)).count();
-            let (swaps, highest) = self.decide(page);
+            let listed = leases.len().max(1);
+            let Plan { swaps, highest, going } = self.decide(leases);
             // Each page raises the floor, so that a sweep that is cut short still prepares the next one.
             self.raise_floor(highest).await?;
+            self.costs.staying += page_started_at.elapsed().mul_f64(1.0 - going as f64 / listed as f64);
             has_removed |= !swaps.is_empty();
             for batch in swaps.chunks(BATCH) {
                 self.apply(batch).await?;
@@ -198,18 +233,22 @@ impl Sweep<'_> {
             }
             // A store in memory answers at once, and renewals may share this thread.
             tokio::task::yield_now().await;
+            page_started_at = Instant::now();
+            page = pages.try_next().await?;
         }
         if has_removed {
             // A listing makes a driver remove the expired entries of waiters and writers that have crashed.
+            let search_started_at = Instant::now();
             for collection in [Collection::Candidate, Collection::Gate] {
                 shared.list_groups(collection, &[]).await?;
             }
+            self.costs.search += search_started_at.elapsed();
         }
-        self.finish(started_at.elapsed().mul_f64(lasting as f64 / listed.max(1) as f64)).await?;
+        self.finish(self.costs.waste(started_at.elapsed())).await?;
         self.failure.take().map_or(Ok(()), Err)
     }
 
-    /// Records that the sweep is complete. It has spent `wasted` on leases that stay.
+    /// Records that the sweep is complete, and the pause for the time that it has `wasted`.
     async fn finish(&mut self, wasted: Duration) -> Result<(), DriverError> {
         // The pause at most doubles, so that one sweep that has stalled does not stop the others for long.
         let max_pause = self.floor.pause().max(NOTICE).saturating_mul(2);
@@ -229,16 +268,16 @@ impl Sweep<'_> {
         self.interval.max(self.floor.pause())
     }
 
-    /// Returns the changes for a page of leases, and the highest token that a later sweep may have to forget.
-    fn decide(&self, page: Listed) -> (Vec<Swap>, Option<Fence>) {
+    fn decide(&self, page: Listed) -> Plan {
         let now_ms = self.shared.change_time().stamp;
         let clock = self.shared.clock_floor().map(Fence::get);
         // A token that is far ahead would take every new name with it, so its lease stays.
         let max_token = clock.unwrap_or_else(|| self.floor.floor.map_or(0, Fence::get) + MAX_JUMP);
         let min_age_ms = u64::try_from(self.min_token_age.as_millis()).unwrap_or(u64::MAX);
+        // This is not the interval of this process, because all processes must arrive at the same pause.
+        let soon_ms = forget::MIN_TIME.as_millis() as u64;
 
-        let mut swaps = Vec::new();
-        let mut highest = None;
+        let mut plan = Plan::default();
         for (key, entry) in page {
             // An unreadable entry is left for `doctor` to report.
             let Ok(entry) = entry else { continue };
@@ -249,18 +288,22 @@ impl Sweep<'_> {
             let Some(idleness) = lease.idleness(entry.liveness, now_ms) else { continue };
             let token = lease.fence.map_or(0, Fence::get);
             if token <= max_token {
-                highest = highest.max(lease.fence);
+                plan.highest = plan.highest.max(lease.fence);
             }
 
-            let is_covered = lease.fence <= self.forgotten
-                && clock.is_none_or(|clock| token.saturating_add(min_age_ms) < clock);
+            let is_token_old_in =
+                |ms: u64| clock.is_none_or(|clock| token.saturating_add(min_age_ms) < clock + ms);
+            let is_due_soon = lease.idleness(entry.liveness, now_ms + soon_ms) != Some(Idleness::Recent);
+            plan.going += usize::from(is_due_soon && is_token_old_in(soon_ms));
+
+            let is_covered = lease.fence <= self.forgotten && is_token_old_in(0);
             match idleness {
-                Idleness::Due if is_covered => swaps.push(Swap::delete(key, condition_of(Some(&entry)))),
-                Idleness::Undated => swaps.extend(date(key, &entry, now_ms)),
+                Idleness::Due if is_covered => plan.swaps.push(Swap::delete(key, condition_of(Some(&entry)))),
+                Idleness::Undated => plan.swaps.extend(date(key, &entry, now_ms)),
                 Idleness::Due | Idleness::Recent => {}
             }
         }
-        (swaps, highest)
+        plan
     }
 
     /// Raises the floor to at least `fence`. Also writes it to keep the turn, if half its ttl has passed.
@@ -281,7 +324,7 @@ impl Sweep<'_> {
         let write = Swap::put(Floor::key(), self.condition.clone(), self.floor.to_text(), Some(self.ttl()));
         self.written_at = Instant::now();
         let answer = self.shared.swap(write).await?;
-        self.shared.no_floor.clear();
+        self.shared.last_floor.clear();
         match answer {
             Swapped::Done(version) | Swapped::Unconfirmed(version, _) => {
                 self.condition = Condition::Unchanged { version, live: true };
@@ -299,7 +342,12 @@ impl Sweep<'_> {
     async fn apply(&mut self, swaps: &[Swap]) -> Result<(), DriverError> {
         let mut marks = match self.marks.take() {
             Some(marks) => marks,
-            None => self.list_marks().await?,
+            None => {
+                let started_at = Instant::now();
+                let marks = self.list_marks().await?;
+                self.costs.search += started_at.elapsed();
+                marks
+            }
         };
         let mut mark_removals = Vec::new();
         for swap in swaps.iter().filter(|swap| swap.write == Write::Delete) {

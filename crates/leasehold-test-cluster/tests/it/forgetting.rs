@@ -5,6 +5,7 @@
 
 mod cases;
 mod link;
+mod pauses;
 
 use crate::{MS, SECOND, seeds};
 use futures_util::future::join_all;

@@ -29,7 +29,7 @@ fn shared_request(name: &str) -> AcquireRequest {
     AcquireRequest { attempt: request.attempt.into_shared(), ..request }
 }
 
-fn disk() -> ResourceName {
+pub(super) fn disk() -> ResourceName {
     ResourceName::new("disk").unwrap()
 }
 
@@ -41,7 +41,7 @@ async fn send(store: &DriverStore<Link>, request: &AcquireRequest) -> Acquire {
     }
 }
 
-async fn hold(store: &DriverStore<Link>, name: &str, time: Option<Duration>) -> Claim {
+pub(super) async fn hold(store: &DriverStore<Link>, name: &str, time: Option<Duration>) -> Claim {
     let claim = won(forget::after(time, store.acquire(&request(name))).await).claim;
     steps::release(store, &claim).await;
     claim
@@ -100,6 +100,53 @@ async fn the_entry_that_such_a_request_leaves_does_not_vouch_for_an_old_token() 
     sleep(TTL).await;
     let answer = server.connect().admit(&disk(), &lease("order"), Fence::FIRST).await;
     assert!(matches!(answer, Admit::Refused(_)), "I1: {answer:?} after {last}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn new_names_share_one_read_of_the_floor_for_a_few_seconds() {
+    let server = Server::start(Tokens::Counted).await;
+    hold(&server.connect(), "order", Some(TIME)).await;
+    let store = server.connect();
+    for round in 0..3 {
+        server.floor_reads.store(0, Relaxed);
+        for number in 0..100 {
+            hold(&store, &format!("new/{round}/{number}"), None).await;
+        }
+        assert_eq!(server.floor_reads.load(Relaxed), 1);
+        sleep(3 * SECOND).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_process_that_may_not_read_the_floor_gets_new_names_only_without_the_setting() {
+    let mut server = Server::start(Tokens::Counted).await;
+    server.denies_floor = true;
+    let store = server.connect();
+    hold(&store, "lasting", None).await;
+    let answer = forget::after(Some(TIME), store.acquire(&request("order"))).await;
+    assert!(matches!(answer, Acquire::Refused(_)), "I2: {answer:?}");
+}
+
+/// The process keeps taking new names, so it always has a floor from before the latest sweep.
+#[tokio::test(start_paused = true)]
+async fn a_process_that_reuses_the_floor_neither_issues_nor_accepts_a_token_that_was_just_forgotten() {
+    for lead in 0..3 {
+        let server = Server::start(Tokens::Counted).await;
+        let sweeper = server.connect();
+        let former = hold(&sweeper, "order", Some(TIME)).await;
+        let last = hold(&sweeper, "order", Some(TIME)).await;
+        sleep(lead * SECOND).await;
+        let store = server.connect();
+        let mut number = 0;
+        while server.names(Collection::Lease).await.contains(&"order".to_owned()) {
+            number += 1;
+            hold(&store, &format!("other/{number}"), None).await;
+            sleep(200 * MS).await;
+        }
+        assert!(hold(&store, "order", None).await.fence > last.fence, "I2");
+        let answer = store.admit(&disk(), &former.name, former.fence).await;
+        assert!(matches!(answer, Admit::Stale(_)), "I1: {answer:?}");
+    }
 }
 
 #[tokio::test(start_paused = true)]

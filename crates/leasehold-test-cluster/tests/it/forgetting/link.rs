@@ -4,7 +4,8 @@ use crate::MS;
 use leasehold::store::{
     Capabilities, DriverStore, Finding, Reach, StoreErrorKind, TokioClock,
     driver::{
-        Collection, Driver, DriverError, Found, Key, Listed, Pages, Selection, Swap, Swapped, pages_by_keys,
+        Collection, Driver, DriverError, Found, Key, Listed, Pages, Selection, Swap, Swapped, Write,
+        pages_by_keys,
     },
     memory::{MemoryDriver, MemorySubscription},
     sync::lock,
@@ -31,7 +32,13 @@ pub(super) struct Server {
     capabilities: Capabilities,
     /// How long a listing of all leases takes.
     pub(super) listing_time: Duration,
-    /// How many such listings have begun.
+    /// How long a listing of all marks takes.
+    pub(super) marks_listing_time: Duration,
+    /// How much longer each of these listings takes for each of its keys.
+    pub(super) key_time: Duration,
+    /// How long the removal of an entry takes.
+    pub(super) removal_time: Duration,
+    /// How many listings that take time have begun.
     pub(super) listings: Arc<AtomicU32>,
     /// How long a page takes, and how much longer for each of its entries.
     pub(super) page_time: (Duration, Duration),
@@ -39,6 +46,10 @@ pub(super) struct Server {
     pub(super) pages: Arc<Mutex<Vec<usize>>>,
     /// Whether a listing of all marks has an error for each entry, as on Redis after a failed request.
     pub(super) fails_marks: Arc<AtomicBool>,
+    /// How often the floor was read.
+    pub(super) floor_reads: Arc<AtomicU32>,
+    /// Whether those reads are denied.
+    pub(super) denies_floor: bool,
 }
 
 impl Server {
@@ -54,10 +65,15 @@ impl Server {
             memory,
             capabilities,
             listing_time: Duration::ZERO,
+            marks_listing_time: Duration::ZERO,
+            key_time: Duration::ZERO,
+            removal_time: Duration::ZERO,
             listings: Arc::default(),
             page_time: Default::default(),
             pages: Arc::default(),
             fails_marks: Arc::default(),
+            floor_reads: Arc::default(),
+            denies_floor: false,
         }
     }
 
@@ -108,7 +124,8 @@ impl Driver for Link {
         if self.is_cut.load(Relaxed) {
             return std::future::pending().await;
         }
-        let delay = self.take_delay(swaps);
+        let removals = swaps.iter().filter(|swap| swap.write == Write::Delete).count();
+        let delay = self.take_delay(swaps) + self.server.removal_time * removals as u32;
         let memory = self.server.memory.clone();
         let swaps = swaps.to_vec();
         let request = tokio::spawn(async move {
@@ -135,6 +152,12 @@ impl Driver for Link {
     }
 
     async fn get(&self, keys: &[Key]) -> Vec<Found> {
+        if keys == [Key::new(Collection::FenceMark, "leasehold", "forgotten-names")] {
+            self.server.floor_reads.fetch_add(1, Relaxed);
+            if self.server.denies_floor {
+                return vec![Err(DriverError::refused(StoreErrorKind::Denied))];
+            }
+        }
         self.server.memory.get(keys).await
     }
 
@@ -143,12 +166,18 @@ impl Driver for Link {
     }
 
     async fn list(&self, collection: Collection, selection: Selection<'_>) -> Result<Listed, DriverError> {
-        if collection == Collection::Lease && !self.server.listing_time.is_zero() {
+        let lists_all_marks = collection == Collection::FenceMark && selection == Selection::Prefix("");
+        let listing_time = match collection {
+            Collection::Lease => self.server.listing_time,
+            _ if lists_all_marks => self.server.marks_listing_time,
+            _ => Duration::ZERO,
+        };
+        if !listing_time.is_zero() {
             self.server.listings.fetch_add(1, Relaxed);
-            sleep(self.server.listing_time).await;
+            let keys = self.server.names(collection).await.len();
+            sleep(listing_time + self.server.key_time * keys as u32).await;
         }
         let mut listed = self.server.memory.list(collection, selection).await?;
-        let lists_all_marks = collection == Collection::FenceMark && selection == Selection::Prefix("");
         if lists_all_marks && self.server.fails_marks.load(Relaxed) {
             for (_, entry) in &mut listed {
                 *entry = Err(DriverError::refused(StoreErrorKind::Unreachable));
