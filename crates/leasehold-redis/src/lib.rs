@@ -39,7 +39,7 @@
 //!
 //! * Keep the channel pattern in the form `&PREFIX*`, because Redis compares the pattern of a subscription
 //!   with it literally.
-//! * `+mget +exists +setrange +sadd +srem +sunion +sscan +hrandfield` only save time and memory.
+//! * `+mget +mset +exists +setrange +sadd +srem +sunion +sscan +hrandfield` only save time and memory.
 //! * `+scan` reveals the names of all keys on the server. It is needed only by `leasehold prune --retired`,
 //!   by [`migrate`], for listings on a sharded Redis, and to remove the highest tokens that resources have
 //!   recorded for forgotten names.

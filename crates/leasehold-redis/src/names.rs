@@ -100,6 +100,11 @@ impl Names {
         if self.channel_suffix.is_empty() { None } else { Some(self.key(key) + &self.channel_suffix) }
     }
 
+    /// Returns what follows a key in the name of its channel.
+    pub(crate) fn channel_suffix(&self) -> &str {
+        &self.channel_suffix
+    }
+
     /// Returns the channel that shows whether a process is alive.
     pub(crate) fn session_channel(&self, id: &str) -> String {
         format!("{}session:{id}", self.prefix)

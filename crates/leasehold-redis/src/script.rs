@@ -1,5 +1,9 @@
 //! The Lua scripts, and [`Request`]: a script call or a plain command that is ready to be sent.
 
+mod batch;
+
+pub(crate) use batch::Combined;
+
 use redis::{Arg, Cmd, RedisWrite, ToRedisArgs};
 use std::{io::Write, sync::LazyLock, time::Duration};
 
@@ -32,7 +36,7 @@ macro_rules! script {
         });
     };
 }
-// Compares and swaps a permanent entry, which is a Redis string.
+// Compares and swaps permanent entries, which are Redis strings.
 script!(SWAP, "scripts/swap.lua", Some(1), Access::Write);
 // Compares and swaps expiring entries, which are fields of one Redis hash.
 script!(FIELD, "scripts/field.lua", Some(2), Access::Write);
@@ -55,6 +59,7 @@ static BATCH: LazyLock<Script> = LazyLock::new(|| {
         // that script, because fields are ordered by their creation time.
         "local protect, FIELD = pcall, 2\n",
         include_str!("scripts/entry.lua"),
+        include_str!("scripts/together.lua"),
         "local scripts = {function(KEYS, ARGV)\n",
         include_str!("scripts/swap.lua"),
         "end, function(KEYS, ARGV)\n",
@@ -79,6 +84,8 @@ const MAX_BATCHED_WORDS: usize = 16;
 const MAX_BATCHED_BYTES: usize = 4_096;
 /// The words of a script call before its first key: `EVALSHA`, the hash, and the number of keys.
 const SCRIPT_HEADER_WORDS: usize = 3;
+/// The most bytes that those words have.
+const SCRIPT_HEADER_BYTES: usize = 52;
 
 impl Script {
     /// Drops indentation and comment lines, because every caller that meets `NOSCRIPT` sends the text. So
@@ -90,19 +97,27 @@ impl Script {
     }
 
     /// Starts a call of the script, to which the caller adds the arguments. In a Cluster, all keys must have
-    /// the same hash tag, and the call is routed by the first one.
+    /// the same hash tag, and the call is routed by the first one. A key that is `None` is left out.
     pub(crate) fn call(&'static self, keys: &[impl ToRedisArgs]) -> Request {
-        // Preallocate enough arguments and bytes for a typical call on one lease.
-        let mut cmd = Cmd::with_capacity(SCRIPT_HEADER_WORDS + MAX_BATCHED_WORDS, 640);
-        cmd.arg("EVALSHA").arg(&self.hash).arg(keys.len());
+        let key_count = keys.iter().map(ToRedisArgs::num_of_args).sum();
+        // Preallocate enough for a typical call on one lease.
+        let mut request = self.start(key_count, MAX_BATCHED_WORDS, 640);
         for key in keys {
-            cmd.arg(key);
+            request.arg(key);
         }
+        request
+    }
+
+    /// Starts a call that has no keys yet, with room for `word_count` words of `size` bytes in all.
+    fn start(&'static self, key_count: usize, word_count: usize, size: usize) -> Request {
+        let mut cmd = Cmd::with_capacity(SCRIPT_HEADER_WORDS + word_count, SCRIPT_HEADER_BYTES + size);
+        cmd.arg("EVALSHA").arg(&self.hash).arg(key_count);
         let may_write = self.access == Access::Write;
         Request {
             cmd,
             script: Some(self),
-            key_count: keys.len(),
+            key_count,
+            shared_key_count: 0,
             deletes: false,
             may_write,
             doubt_after: None,
@@ -117,6 +132,8 @@ pub(crate) struct Request {
     script: Option<&'static Script>,
     /// The number of the script's keys.
     key_count: usize,
+    /// How many of them, the last ones, a swap shares with the swaps that are like it.
+    pub(crate) shared_key_count: usize,
     /// Whether the request deletes an entry. Such requests go last in a batch: once a script has deleted a
     /// key, Redis lets its later writes exceed the memory limit.
     pub(crate) deletes: bool,
@@ -134,6 +151,7 @@ impl From<&mut Cmd> for Request {
             cmd: std::mem::take(cmd),
             script: None,
             key_count: 0,
+            shared_key_count: 0,
             deletes: false,
             may_write: false,
             doubt_after: None,
@@ -148,11 +166,11 @@ impl Request {
     }
 
     /// Appends one argument that consists of `parts`.
-    pub(crate) fn joined_arg(&mut self, parts: &[&str]) -> &mut Self {
+    pub(crate) fn joined_arg(&mut self, parts: &[&[u8]]) -> &mut Self {
         let mut writer = self.cmd.writer_for_next_arg();
         for part in parts {
             // A write to memory cannot fail.
-            let _ = writer.write_all(part.as_bytes());
+            let _ = writer.write_all(part);
         }
         drop(writer);
         self
@@ -184,31 +202,11 @@ impl Request {
         })
     }
 
-    /// Whether the request may be part of a [`batch`](Self::batch).
+    /// Whether the request may be [combined](Combined) with others.
     pub(crate) fn fits_a_batch(&self) -> bool {
         self.script.is_some_and(|script| script.batch_index.is_some())
             && self.words().count() <= MAX_BATCHED_WORDS
             && self.words().map(<[u8]>::len).sum::<usize>() <= MAX_BATCHED_BYTES
-    }
-
-    /// Combines `calls` into one call, whose answer is the list of their answers. Each must [fit a
-    /// batch](Self::fits_a_batch).
-    #[expect(clippy::cast_possible_truncation, reason = "a call that fits a batch has few words")]
-    pub(crate) fn batch<'a>(calls: impl Iterator<Item = &'a Self> + Clone) -> Self {
-        let keys: Vec<_> = calls.clone().flat_map(|call| call.words().take(call.key_count)).collect();
-
-        // Three bytes describe each call: its script's number, its count of keys and its count of arguments.
-        let plan = calls.clone().flat_map(|call| {
-            let batch_index = call.script.and_then(|script| script.batch_index).unwrap_or_default();
-            [batch_index, call.key_count as u8, (call.words().count() - call.key_count) as u8]
-        });
-        let mut batch = BATCH.call(&keys);
-        batch.may_write = calls.clone().any(|call| call.may_write);
-        batch.arg(plan.collect::<Vec<u8>>());
-        for argument in calls.flat_map(|call| call.words().skip(call.key_count)) {
-            batch.arg(argument);
-        }
-        batch
     }
 
     /// Whether the request calls a [`Script`].

@@ -1,7 +1,7 @@
 //! Combines the script calls of concurrent callers into one script call.
 
 use super::{Answer, Client};
-use crate::script::Request;
+use crate::script::{Combined, Request};
 use leasehold_core::{
     StoreErrorKind,
     driver::{
@@ -69,12 +69,7 @@ impl Client {
 
     /// Sends the requests as one script call, and returns their outcomes in the order of `requests`.
     async fn execute_batch(&self, requests: &[Arc<Request>]) -> Vec<BatchOutcome> {
-        // Deletions go last. Once a script has deleted a key, Redis accepts its later writes even at the
-        // memory limit, so they would bypass that limit.
-        let mut order: Vec<usize> = (0..requests.len()).collect();
-        order.sort_by_key(|index| requests[*index].deletes);
-
-        let combined_request = Request::batch(order.iter().map(|index| &*requests[*index]));
+        let (combined_request, combined) = Combined::new(requests);
         let (values, is_repeated, relies_on_wait) = match self.execute_alone(combined_request.into()).await {
             Ok(Answer { value: Value::Array(values), is_repeated, relies_on_wait }) => {
                 (values, is_repeated, relies_on_wait)
@@ -87,12 +82,10 @@ impl Client {
             Err(error) => return vec![outcome_of_error(error); requests.len()],
         };
 
-        let mut outcomes = vec![BatchOutcome::NotExecuted; requests.len()];
-        let mut values = values.into_iter();
-        for index in order {
-            outcomes[index] = match values.next() {
+        let outcomes = combined.split(values).into_iter().zip(requests).map(|(value, request)| {
+            match value {
                 Some(Value::ServerError(error)) => {
-                    let error = self.to_driver_error(&error.into(), &requests[index], is_repeated);
+                    let error = self.to_driver_error(&error.into(), request, is_repeated);
                     if error.is_unknown() {
                         BatchOutcome::Finished(Err(error))
                     } else {
@@ -104,9 +97,9 @@ impl Client {
                 None => {
                     outcome_of_error(DriverError::refused(StoreErrorKind::Full).with_unknown(is_repeated))
                 }
-            };
-        }
-        outcomes
+            }
+        });
+        outcomes.collect()
     }
 }
 

@@ -19,28 +19,15 @@ use leasehold_core::{
     },
 };
 use redis::{RedisError, Value};
-use std::time::Duration;
+use std::{io::Write as _, str::from_utf8, time::Duration};
 
-// The conditions that the scripts accept in place of a version.
+// The conditions that the script for fields accepts in place of a version.
 const ANY_VERSION: &str = "*";
 const MUST_BE_ABSENT: &str = "-";
 
-// The arguments that the scripts accept in place of a value.
+// The arguments that it accepts in place of a value.
 const DELETE_ENTRY: &str = "";
 const KEEP_VALUE: &str = "+";
-
-// The arguments for an entry's attachment. The new bytes follow `PUT_ATTACHMENT`.
-const KEEP_ATTACHMENT: &str = "";
-const DELETE_ATTACHMENT: &str = "-";
-const PUT_ATTACHMENT: &[u8] = b"=";
-
-// The prefixes of a key in layout 1, the format of earlier versions. The change is refused if that key
-// has data. A tombstone there also locks earlier versions out of the lease.
-const CHECK_OLD_KEY: &str = "?";
-const CHECK_AND_TOMBSTONE_OLD_KEY: &str = "!";
-
-/// The entry, its attachment, the two keys of its index, and its key of layout 1.
-const MAX_KEYS_OF_SWAP: usize = 5;
 
 /// A script's reply for an entry that it has changed. If it has changed all entries, it omits the replies.
 const APPLIED: i64 = 1;
@@ -110,9 +97,12 @@ impl RedisDriver {
 
     /// Builds the script call that changes a permanent entry. With `defers_publish`, the script does not
     /// announce the change.
+    ///
+    /// `scripts/swap.lua` defines the keys, the arguments and the numbers of the options. A batch merges the
+    /// calls that are alike.
     fn string_request(&self, swap: &Swap, version: &str, session: &str, defers_publish: bool) -> Request {
         let names = self.client.names();
-        let key = names.key(&swap.key);
+        let is_lease = swap.key.collection == Collection::Lease;
         let creates_or_deletes = swap.condition == Condition::Absent || swap.write == Write::Delete;
         // With hash slots there is no index, because it would be in another slot than the entry.
         let index = if creates_or_deletes && !self.client.has_slots() {
@@ -120,53 +110,66 @@ impl RedisDriver {
         } else {
             None
         };
-        let is_indexed = index.is_some();
 
         // The key of layout 1 is checked when a lease is granted (a confirmed write), created or deleted. A
         // release skips the check, because it must succeed whatever an old program has written.
-        let checks_old_key =
-            swap.key.collection == Collection::Lease && (swap.confirmed || creates_or_deletes);
+        let checks_old_key = is_lease && (swap.confirmed || creates_or_deletes);
         let old_key = if checks_old_key { names.layout_1_key(&swap.key) } else { None };
+        let declared_old_key = self.declared_old_key(old_key.as_ref());
+        let attachment_key = (swap.attachment != Attachment::Keep).then(|| names.attachment(&swap.key));
 
-        let has_attachment_key = is_indexed || swap.attachment != Attachment::Keep;
-        let attachment_key = has_attachment_key.then(|| names.attachment(&swap.key));
-        let mut keys = Vec::with_capacity(MAX_KEYS_OF_SWAP);
-        keys.push(&key);
-        keys.extend(&attachment_key);
-        if let Some(index) = index {
-            keys.extend([&index.set, &index.hash]);
-        }
-        keys.extend(self.declared_old_key(old_key.as_ref()));
-
-        // `scripts/swap.lua` defines the arguments and their markers.
-        let mut request = SWAP.call(&keys);
+        let mut request = SWAP.call(&[
+            Some(&names.key(&swap.key)),
+            declared_old_key,
+            attachment_key.as_ref(),
+            index.map(|index| &index.set),
+            index.map(|index| &index.hash),
+        ]);
+        request.shared_key_count = if index.is_some() { 2 } else { 0 };
         request.deletes = swap.write == Write::Delete;
-        match &swap.condition {
-            Condition::Always => request.arg(ANY_VERSION),
-            Condition::Absent => request.arg(MUST_BE_ABSENT),
-            Condition::Unchanged { version, live } => {
-                request.joined_arg(&[version, if *live { "1" } else { "0" }])
-            }
+
+        let condition = match swap.condition {
+            Condition::Always => 0,
+            Condition::Absent => 1,
+            Condition::Unchanged { live: false, .. } => 2,
+            Condition::Unchanged { live: true, .. } => 3,
         };
-        request.arg(version).arg(swap.ttl.map_or(0, ceil_millis));
+        let attachment = match swap.attachment {
+            Attachment::Keep => 0,
+            Attachment::Put(_) => 1,
+            Attachment::Delete => 2,
+        };
+        // The change is refused if the key of layout 1 has data. A tombstone there also locks earlier
+        // versions out of the lease.
+        let layout_1 = match (&old_key, self.is_migrated) {
+            (None, _) => 0,
+            (Some(_), false) => 1,
+            (Some(_), true) => 2,
+        };
+        let publishes = !defers_publish && swap.key.collection.is_watched();
+        let flags = [declared_old_key.is_some(), is_lease, publishes].map(u8::from);
+        let swap_count = 1;
+        let options = [swap_count, condition, attachment, layout_1];
+        request.joined_arg(&[&options, &flags, names.channel_suffix().as_bytes()]);
+        request.arg(swap.ttl.map_or(0, ceil_millis));
         match &swap.write {
-            Write::Put(value) => request.joined_arg(&[session, "\n", value]),
+            Write::Put(value) => request.arg(session).arg(version).arg(&**value),
             // An extension never gets here, because it has a script of its own.
-            Write::Delete | Write::Extend => request.arg(DELETE_ENTRY),
-        };
-        let old_key_prefix = if self.is_migrated { CHECK_AND_TOMBSTONE_OLD_KEY } else { CHECK_OLD_KEY };
-        match &old_key {
-            Some(old_key) => request.joined_arg(&[old_key_prefix, old_key]),
-            None => request.arg(""),
+            Write::Delete | Write::Extend => request.arg("").arg("").arg(""),
         };
 
-        // The script publishes nothing if the channel is empty, and uses the entry's key if it is omitted.
-        let channel = if defers_publish || !swap.key.collection.is_watched() {
-            Some(String::new())
-        } else {
-            names.channel(&swap.key)
-        };
-        add_optional_arguments(&mut request, swap, is_indexed, channel);
+        if let Condition::Unchanged { version, .. } = &swap.condition {
+            request.arg(&**version);
+        }
+        if index.is_some() {
+            request.arg(&*swap.key.group);
+        }
+        if let Attachment::Put(bytes) = &swap.attachment {
+            request.joined_arg(&[bytes]);
+        }
+        if declared_old_key.is_none() {
+            request.arg(&old_key);
+        }
         request
     }
 
@@ -287,26 +290,14 @@ impl RedisDriver {
     }
 }
 
-/// Adds the trailing arguments of the swap script, unless all have their defaults.
-fn add_optional_arguments(request: &mut Request, swap: &Swap, is_indexed: bool, channel: Option<String>) {
-    if swap.attachment == Attachment::Keep && !is_indexed && channel.is_none() {
-        return;
-    }
-    match &swap.attachment {
-        Attachment::Keep => request.arg(KEEP_ATTACHMENT),
-        Attachment::Delete => request.arg(DELETE_ATTACHMENT),
-        Attachment::Put(bytes) => request.arg([PUT_ATTACHMENT, &**bytes].concat()),
-    };
-    request.arg(if is_indexed { &*swap.key.group } else { "" });
-    if let Some(channel) = channel {
-        request.arg(channel);
-    }
-}
-
 /// Returns a new version. It is random, because a counter could repeat a value on a server that lost its
 /// latest writes.
 pub(super) fn new_version() -> Version {
-    AttemptId::random().to_hex()[..ID_LEN].into()
+    let random = u128::from_be_bytes(*AttemptId::random().as_bytes());
+    // The digits fill the buffer exactly, and are ASCII, so neither step can fail.
+    let mut digits = [0; ID_LEN];
+    let _ = write!(&mut digits[..], "{:016x}", random >> 64);
+    from_utf8(&digits).unwrap_or_default().into()
 }
 
 /// Interprets a failed condition. Either another process has changed the entry, or this request was sent

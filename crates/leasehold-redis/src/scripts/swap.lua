@@ -1,71 +1,120 @@
--- Compares and swaps a permanent entry, which is a string.
+-- Compares and swaps permanent entries, which are strings, each independently. No key may occur twice.
 --
--- KEYS: the entry; optionally its attachment; optionally an index, which is a set of names, and the hash for users
---       without rights on sets. Last, perhaps, the lease's key in layout 1.
--- ARGV: the version that it must have, and behind it 1 if it must be live, else 0; or `-` for no entry, `*` for any.
---       Its new version. Its ttl in ms, 0 for none. `SESSION`, a line break and its value; nothing to delete it.
---       The lease's key in layout 1, behind `?` to check it or `!` to leave a tombstone too; or nothing.
---       Perhaps: the attachment, as nothing to keep it, `-` to delete it, `=` and its bytes. The name for the index. The channel
---       on which it is published, nothing for none; without this argument it is the entry's key.
--- Returns the time in ms if the change was made; otherwise {the time, the current state or 0 for data in layout 1},
--- or `unseen` if its session is not seen. An error after a write that stays begins with `PARTIAL`.
+-- KEYS: the entries. Their keys in layout 1, if those are declared. Their attachments, unless those are kept. Perhaps an
+--       index, which is a set of names, and the hash for users without rights on sets.
+-- ARGV: the number of swaps and their options, as one byte each, and behind them the suffix of the keys' channels.
+--       The ttl in ms, 0 for none. The session, or nothing to delete the entries.
+--       Then for each swap: its new version, and its value. The version that the entry must have, if the condition needs one.
+--       Its name, if there is an index. Its attachment, if that is put. Its key in layout 1, if that is checked but not declared.
+-- Returns the time in ms if all changes were made; otherwise the answer of the only swap, or a list with that of each.
+-- An answer is the time if the change was made; otherwise {the time, the current state or 0 for data in layout 1}, `unseen`
+-- if the session is not seen, or an error. An error after a write that stays begins with `PARTIAL`.
+--
+-- Only a batch passes several swaps, and only it includes `together.lua`. Nothing here may raise an error, which would hide the
+-- writes of the other swaps.
 
-local key, expected, ttl, text = KEYS[1], ARGV[1], ARGV[3], ARGV[4]
-local found = call('GET', key)
-local attachment, name, channel = ARGV[6], ARGV[7], ARGV[8]
-local old = sub(ARGV[5], 2)
-local record = old ~= '' and pcall('GET', old)
-if is_layout_1(old, record) then return {now, 0} end
-local is_live = found and not is_expired(found)
-if is_live then
-  local orphaned = is_orphaned(found)
-  if type(orphaned) == 'table' then return orphaned end
-  is_live = not orphaned
-end
-local version = found and sub(found, 1, 16)
-if expected ~= '*' and expected ~= (found and version .. (is_live and '1' or '0') or '-') then
-  return {now, shown(found)}
-end
-if text == '' then
-  call('DEL', key)
-  if attachment == '-' then call('DEL', KEYS[2]) end
-  if record == TOMBSTONE then call('DEL', old) end
-  if name and name ~= '' then
-    -- A name that stays in an index is not listed, because it has no entry.
-    pcall('SREM', KEYS[3], name)
-    pcall('HDEL', KEYS[4], name)
-  end
-  return now
-end
+local count, condition, attachment, layout_1, is_declared, is_lease, publishes = string.byte(ARGV[1], 1, 7)
+-- The values of the first three options. `NOT_LIVE` and `LIVE` also need a version. The other options are 0 or 1.
+local ALWAYS, ABSENT, NOT_LIVE, LIVE = 0, 1, 2, 3
+local KEEP, PUT, DELETE = 0, 1, 2
+local IGNORE, CHECK, TOMBSTONE_TOO = 0, 1, 2
 
-local ends = ttl == '0' and '0000000000000' or format('%013d', now + ttl + 1)
+-- How many keys precede the attachments, and the index.
+local attachments = count + is_declared * count
+local index = attachment == KEEP and attachments or attachments + count
+local set, hash = KEYS[index + 1], KEYS[index + 2]
+-- How many arguments a swap has, and which of them is its name.
+local width, name = (#ARGV - 3) / count, condition > ABSENT and 4 or 3
+local ttl, session = ARGV[2], ARGV[3]
 -- A released lease expires now, so that `prune` finds the end of its use.
-local is_lease = sub(key, -7) == '}:lease'
-if ttl == '0' and is_lease then ends = format('%013d', now) end
-local entry = ARGV[2] .. ' ' .. ends .. ' ' .. (found and #version == 16 and version or NONE) .. ' ' .. text
-local orphaned = is_orphaned(entry)
-if orphaned then return type(orphaned) == 'table' and orphaned or 'unseen' end
+local ends = format(' %013d ', ttl ~= '0' and now + ttl + 1 or is_lease == 1 and now or 0)
 
-local done = pcall('SET', key, entry)
--- A full server refuses only new claims. A sweep that frees memory must first write the floor, which has a ttl too.
-if is_full(done) and (is_live or ttl == '0' or not is_lease) then
-  call('DEL', key)
-  done = pcall('SET', key, entry)
+local values, are_absent, are_old_absent
+if count > 1 then values, are_absent, are_old_absent = read_together(KEYS, count, attachments, condition == ABSENT) end
+
+-- Compare, and delete. `entries` gets the text of each swap that is to write, and `failures` the answer of each that has
+-- failed. Like a reply without an error, a string has no field `err`.
+local entries, failures, is_unseen = {false}, {}, nil
+for i = 1, count do
+  local key, at, entry = KEYS[i], 3 + (i - 1) * width, false
+  -- MGET does not tell a missing key from one of another type.
+  local found = not are_absent and (values and values[i] or pcall('GET', key))
+  local old = layout_1 ~= IGNORE and not are_old_absent and (is_declared == 1 and KEYS[count + i] or ARGV[at + width])
+  local record = old and pcall('GET', old)
+  local version = found and not found.err and sub(found, 1, 16)
+  local is_in_time = version and not is_expired(found)
+  local orphaned = is_in_time and is_orphaned(found)
+  local state = not found and ABSENT or is_in_time and not orphaned and LIVE or NOT_LIVE
+
+  if found and found.err then
+    failures[i] = found
+  elseif record and is_layout_1(old, record) then
+    failures[i] = {now, 0}
+  elseif orphaned and orphaned ~= true then
+    failures[i] = orphaned
+  elseif condition ~= ALWAYS and (condition ~= state or found and version ~= ARGV[at + 3]) then
+    failures[i] = {now, shown(found)}
+  elseif session == '' then
+    local done = pcall('DEL', key)
+    if type(done) == 'table' then
+      failures[i] = done
+    else
+      if attachment == DELETE then pcall('DEL', KEYS[attachments + i]) end
+      if record == TOMBSTONE then pcall('DEL', old) end
+      if set then
+        -- A name that stays in an index is not listed, because it has no entry.
+        pcall('SREM', set, ARGV[at + name])
+        pcall('HDEL', hash, ARGV[at + name])
+      end
+    end
+  else
+    local before = version and #version == 16 and version or NONE
+    entry = ARGV[at + 1] .. ends .. before .. ' ' .. session .. '\n' .. ARGV[at + 2]
+    if is_unseen == nil then is_unseen = session ~= NONE and is_orphaned(entry) end
+    if is_unseen then entry, failures[i] = false, is_unseen == true and 'unseen' or is_unseen end
+  end
+  entries[i] = entry
 end
-if done.err then return done end
 
-if not record and sub(ARGV[5], 1, 1) == '!' then pcall('SET', old, TOMBSTONE) end
-if name and name ~= '' then
-  local indexed = pcall('SADD', KEYS[3], name)
-  if type(indexed) == 'table' then indexed = pcall('HSET', KEYS[4], name, '') end
-  if type(indexed) == 'table' then
-    if type(pcall('DEL', key)) == 'table' then return {err = 'PARTIAL ' .. indexed.err} end
-    return indexed
+local are_written, are_indexed
+if count > 1 then are_written, are_indexed = write_together(KEYS, ARGV, entries, set, 3 + name, width) end
+
+-- Write. Once a full server has accepted a write, it would let the later swaps exceed its limit. So they get its refusal.
+local suffix, refusal = sub(ARGV[1], 8), nil
+for i = 1, count do
+  local key, at, entry = KEYS[i], 3 + (i - 1) * width, entries[i]
+  local done = entry and not are_written and (refusal or pcall('SET', key, entry))
+  if done and done.err and not refusal and is_full(done) then
+    refusal = done
+    -- A full server refuses only new claims. A sweep that frees memory must first write the floor, which has a ttl too.
+    local found = pcall('GET', key)
+    if ttl == '0' or is_lease == 0 or found and not is_expired(found) and not is_orphaned(found) then
+      done = pcall('DEL', key)
+      if type(done) == 'number' then done = pcall('SET', key, entry) end
+    end
+  end
+
+  if done and done.err then
+    failures[i] = done
+  elseif entry then
+    if layout_1 == TOMBSTONE_TOO then
+      pcall('SET', is_declared == 1 and KEYS[count + i] or ARGV[at + width], TOMBSTONE, 'NX')
+    end
+    done = set and not are_indexed and pcall('SADD', set, ARGV[at + name])
+    if done and type(done) == 'table' then done = pcall('HSET', hash, ARGV[at + name], '') end
+    if done and type(done) == 'table' then
+      failures[i] = type(pcall('DEL', key)) == 'table' and {err = 'PARTIAL ' .. done.err} or done
+    else
+      -- If a deleted attachment remains, it is never read, because the entry no longer refers to it.
+      if attachment == DELETE then pcall('DEL', KEYS[attachments + i]) end
+      done = attachment == PUT and pcall('SET', KEYS[attachments + i], ARGV[at + name + (set and 1 or 0)])
+      if done and done.err then failures[i] = {err = 'PARTIAL ' .. done.err} end
+      -- If the user may not publish, the change was still made.
+      if publishes == 1 then pcall('PUBLISH', key .. suffix, entry) end
+    end
   end
 end
--- If a deleted attachment remains, it is never read, because the entry no longer refers to it.
-if attachment == '-' then pcall('DEL', KEYS[2])
-elseif attachment and attachment ~= '' then call('SET', KEYS[2], sub(attachment, 2)) end
--- If the user may not publish, the change was still made.
-if channel ~= '' then pcall('PUBLISH', channel or key, entry) end
-return now
+
+if count == 1 or not next(failures) then return failures[1] or now end
+for i = 1, count do failures[i] = failures[i] or now end
+return failures

@@ -1,11 +1,18 @@
 //! Requests that wait together travel together, and each still has an outcome of its own.
 
-use crate::common::{
-    TTL, acquire_all, behind_a_proxy, calls, exists, fresh, lease, numbered, open, refused, release, request,
-    win_all, won,
+use crate::{
+    common::{
+        TTL, acquire_all, behind_a_proxy, calls, exists, fresh, lease, numbered, open, refused, release,
+        request, win_all, won,
+    },
+    deployments::{ACL, add_user},
 };
 use futures_util::future::join_all;
-use leasehold_core::{Acquire, LeaseStore, Predecessor, Roster, StoreErrorKind};
+use leasehold_core::{
+    Acquire, LeaseStore, Predecessor, Roster, StoreErrorKind,
+    driver::{Collection, Condition, Driver, Key, Swap, Swapped},
+};
+use leasehold_redis::RedisStore;
 use leasehold_testkit::{
     faults::Framing,
     redis::{Flavour, Redis, RedisServer},
@@ -14,6 +21,8 @@ use leasehold_testkit::{
 
 crate::common::on_each_version!(
     a_crowd_shares_its_scripts,
+    the_swaps_of_a_batch_share_their_commands,
+    a_batch_needs_no_command_for_many_keys,
     a_bad_entry_fails_no_other,
     a_full_server_grants_nothing_in_a_batch
 );
@@ -48,6 +57,107 @@ async fn a_crowd_shares_its_scripts(flavour: Flavour) {
     in_three_scripts(&server, join_all(held.iter().map(|held| release(&store, &held.claim)))).await;
     assert_eq!(store.candidates(&lease("order 49")).await.unwrap(), []);
     assert_eq!(store.inspect(&lease("order 49")).await.unwrap().claim(), None);
+}
+
+/// Acquires and releases the leases together, and does so again, when they are no longer new.
+async fn hold_twice(store: &RedisStore, names: &[String]) {
+    store.list("").await.unwrap();
+    for _ in 0..2 {
+        let held = win_all(store, names).await;
+        join_all(held.iter().map(|held| release(store, &held.claim))).await;
+    }
+}
+
+async fn the_swaps_of_a_batch_share_their_commands(flavour: Flavour) {
+    let server = Redis::new().flavour(flavour).start().await.unwrap();
+    add_user(&server, &[ACL]);
+    let store = open(&format!("redis://lh:pw@{}", server.addr())).await;
+    hold_twice(&store, &numbered("warm", 3)).await;
+    let mut counts = Vec::new();
+    for size in [10, 100] {
+        server.cli(&["CONFIG", "RESETSTAT"]);
+        hold_twice(&store, &numbered(&format!("of {size}"), size)).await;
+        counts.push(["set", "mset", "exists", "sadd"].map(|command| calls(&server, command)));
+        // The listing reads too, and the first two callers of a crowd go alone.
+        assert!(calls(&server, "get") <= 12 && calls(&server, "mget") <= 4, "{size}");
+        assert_eq!(calls(&server, "publish"), 4 * size as u64);
+    }
+    assert_eq!(counts, [[8, 4, 2, 3]; 2]);
+}
+
+/// Hosted services remove commands.
+async fn a_batch_needs_no_command_for_many_keys(flavour: Flavour) {
+    let mut builder = Redis::new().flavour(flavour);
+    for command in ["MGET", "MSET", "EXISTS"] {
+        builder = builder.config("rename-command", &format!("{command} HIDDEN-{command}"));
+    }
+    let server = builder.start().await.unwrap();
+    let store = open(&server.url()).await;
+    hold_twice(&store, &numbered("order", 20)).await;
+    assert_eq!(store.list("").await.unwrap().len(), 20);
+}
+
+/// Earlier releases did not list `MSET` among the rights, and operators are alerted by denials.
+#[tokio::test]
+async fn a_user_without_the_right_to_mset_causes_no_denial() {
+    let server = Redis::new().flavour(Flavour::Redis82).start().await.unwrap();
+    add_user(&server, &[ACL, "-mset"]);
+    let store = open(&format!("redis://lh:pw@{}", server.addr())).await;
+    server.cli(&["ACL", "LOG", "RESET"]);
+    hold_twice(&store, &numbered("order", 20)).await;
+    assert_eq!(server.cli(&["ACL", "LOG"]).text().trim(), "");
+}
+
+#[tokio::test]
+async fn one_of_several_swaps_of_an_entry_in_a_batch_wins() {
+    let (_server, store) = fresh().await;
+    store.list("").await.unwrap();
+    let key = |number: usize| Key::new(Collection::Lease, &format!("order {}", number / 4), "");
+    let create = |number| Swap::put(key(number), Condition::Absent, number.to_string(), Some(TTL));
+    let swaps: Vec<_> = (0..40).map(create).collect();
+    let answers = join_all(swaps.chunks(1).map(|swap| store.driver().compare_and_swap(swap))).await;
+    for (swaps, answers) in swaps.chunks(4).zip(answers.concat().chunks(4)) {
+        let stored = store.driver().get(&[swaps[0].key.clone()]).await.remove(0).unwrap().unwrap();
+        let mut winners = 0;
+        for answer in answers {
+            let version = match answer {
+                Ok(Swapped::Done(version)) => {
+                    winners += 1;
+                    version
+                }
+                Ok(Swapped::Conflict(Some(entry))) => &entry.version,
+                other => panic!("{other:?}"),
+            };
+            assert_eq!(*version, stored.version);
+        }
+        assert_eq!(winners, 1, "I1");
+    }
+}
+
+#[tokio::test]
+async fn a_batch_locks_programs_of_layout_1_out_of_each_lease() {
+    let server = Redis::new().start().await.unwrap();
+    server.cli(&["SET", "leasehold:layout", "2 migrated"]);
+    server.cli(&["SET", "leasehold:{order 7}:fence", "foreign"]);
+    let names = numbered("order", 10);
+    hold_twice(&open(&server.url()).await, &names).await;
+    for name in names {
+        let old = server.cli(&["GET", &format!("leasehold:{{{name}}}:fence")]).text();
+        assert!(old.starts_with(if name == "order 7" { "foreign" } else { "migrated to layout 2" }), "{old}");
+    }
+}
+
+#[tokio::test]
+async fn a_batch_takes_back_the_leases_that_it_cannot_index() {
+    let server = Redis::new().start().await.unwrap();
+    add_user(&server, &[ACL, "-sadd -hset"]);
+    let store = open(&format!("redis://lh:pw@{}", server.addr())).await;
+    store.list("").await.unwrap();
+    for answer in acquire_all(&store, &numbered("order", 10)).await {
+        assert_eq!(refused(answer), StoreErrorKind::Denied);
+    }
+    assert_eq!((calls(&server, "mset"), calls(&server, "publish")), (1, 0));
+    assert_eq!(crate::common::keys(&server), [""; 0]);
 }
 
 async fn a_bad_entry_fails_no_other(flavour: Flavour) {

@@ -5,6 +5,7 @@
 //! more of them.
 
 mod step;
+mod swaps;
 
 use crate::common::{clock_passes, ends_in, fresh, lease, time};
 use leasehold_core::{

@@ -46,7 +46,7 @@ async fn a_script_is_sent_without_its_comments() {
     win(&store, "job").await;
     let stats = server.cli(&["INFO", "stats"]).text();
     let bytes = stats.lines().find_map(|line| line.strip_prefix("total_net_input_bytes:")).unwrap();
-    assert!(bytes.parse::<u32>().unwrap() < 5_500, "{bytes} bytes");
+    assert!(bytes.parse::<u32>().unwrap() < 7_000, "{bytes} bytes");
 }
 
 /// The store and the proxy share one thread, so commands that are sent together arrive as one chunk.
