@@ -70,7 +70,10 @@ use servers::{Primaries, Servers};
 use shards::{Probe, Shards};
 use std::{
     pin::Pin,
-    sync::{Arc, Mutex, MutexGuard, atomic::AtomicU32},
+    sync::{
+        Arc, Mutex, MutexGuard,
+        atomic::{AtomicBool, AtomicU32},
+    },
     task::{Context, Poll},
     time::Duration,
 };
@@ -98,6 +101,8 @@ struct Inner {
     servers: Servers,
     clock: ServerClock,
     batcher: Batcher<Arc<Request>, batch::BatchOutcome>,
+    /// Whether the latest batch was large, so that its callers are likely to return together.
+    expects_crowd: AtomicBool,
     replicas: WaitPool,
     sentinels: watch::Sender<Sentinels>,
     /// The most replicas that the primary has shown since enough sentinels last confirmed it.
@@ -232,6 +237,7 @@ impl Client {
             servers: Servers::new(config)?,
             clock: ServerClock::default(),
             batcher: Batcher::default(),
+            expects_crowd: AtomicBool::new(false),
             replicas: WaitPool::default(),
             sentinels: Sentinels::channel(&config.target),
             most_replicas: AtomicU32::new(0),

@@ -10,7 +10,11 @@ use leasehold_core::{
     },
 };
 use redis::Value;
-use std::sync::Arc;
+use std::sync::{Arc, atomic::Ordering::Relaxed};
+
+/// After a batch of this many requests, the next request waits for company even if it is alone. Otherwise the
+/// first callers of each crowd would go singly, at several times the cost.
+const MIN_CROWD: usize = 4;
 
 /// The result of one request in a batch.
 #[derive(Clone)]
@@ -30,7 +34,7 @@ impl Client {
         let caller = if may_batch { Some(self.inner.batcher.enter()) } else { None };
         // A batch is only worthwhile if there are concurrent callers.
         if let Some(caller) = &caller
-            && caller.has_company()
+            && (caller.has_company() || self.expects_crowd())
         {
             let spawn = |batch| drop(self.spawn(inherit_renewal(self.clone().send_batch(batch))));
             let outcome = caller.join(request.clone(), spawn).await?;
@@ -42,6 +46,11 @@ impl Client {
         Box::pin(self.execute_alone(request)).await
     }
 
+    /// Whether a request is probably the first of many. A renewal does not wait to find out.
+    fn expects_crowd(&self) -> bool {
+        self.inner.expects_crowd.load(Relaxed) && !is_renewal()
+    }
+
     /// Returns a guard. While it lives, a call that may be batched joins a batch even without concurrent
     /// callers.
     pub(crate) fn expect_many(&self) -> impl Sized + Send {
@@ -51,7 +60,10 @@ impl Client {
     /// Waits for callers to join `batch`, sends it, and delivers the outcomes. Requests are combined only if
     /// all keys are known to be on one server.
     async fn send_batch(self, mut batch: Batch<Arc<Request>, BatchOutcome>) {
-        batch.gather().await;
+        let request_count = batch.gather().await;
+        if !is_renewal() {
+            self.inner.expects_crowd.store(request_count >= MIN_CROWD, Relaxed);
+        }
         // A lease renewal does not wait for a new connection, because it can also use an old one whose
         // answers are late.
         let connect_result = if is_renewal() { Ok(()) } else { self.connection().await.map(drop) };

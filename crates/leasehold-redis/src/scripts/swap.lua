@@ -34,7 +34,8 @@ if count > 1 then values, are_absent, are_old_absent = read_together(KEYS, count
 
 -- Compare, and delete. `entries` gets the text of each swap that is to write, and `failures` the answer of each that has
 -- failed. Like a reply without an error, a string has no field `err`.
-local entries, failures, is_unseen = {false}, {}, nil
+-- A list that grows is slow, so `entries` begins as a copy of the right length.
+local entries, failures, is_unseen = {unpack(KEYS, 1, count)}, {}, nil
 for i = 1, count do
   local key, at, entry = KEYS[i], 3 + (i - 1) * width, false
   -- MGET does not tell a missing key from one of another type.

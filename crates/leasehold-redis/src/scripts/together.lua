@@ -13,7 +13,8 @@ end
 -- Writes those of `entries` that are not false, and adds their names to `set`, if there is one. The first name is
 -- `ARGV[name]`, and `width` arguments lead to the next. Returns whether the entries were written, and whether the names were.
 local function write_together(KEYS, ARGV, entries, set, name, width)
-  local words, names, n = {}, {}, 0
+  -- A list that grows is slow, so these begin as copies that are long enough.
+  local words, names, n = {unpack(ARGV, 1, 2 * #entries)}, set and {unpack(entries)}, 0
   for i = 1, #entries do
     if entries[i] then
       n = n + 1
@@ -23,8 +24,8 @@ local function write_together(KEYS, ARGV, entries, set, name, width)
     end
   end
   if n < 2 then return false, false end
-  local are_indexed = set and type(pcall('SADD', set, unpack(names))) == 'number'
+  local are_indexed = set and type(pcall('SADD', set, unpack(names, 1, n))) == 'number'
   -- The server logs each denial, so it is asked for the right first. Redis 6.2 cannot be asked, and yields an error's text.
   local _, may_write = protect(redis.acl_check_cmd, 'MSET', words[1], '')
-  return may_write and not pcall('MSET', unpack(words)).err, are_indexed
+  return may_write and not pcall('MSET', unpack(words, 1, 2 * n)).err, are_indexed
 end

@@ -27,11 +27,10 @@ crate::common::on_each_version!(
     a_full_server_grants_nothing_in_a_batch
 );
 
-/// The first two callers of a crowd go alone.
-async fn in_three_scripts<T>(server: &RedisServer, crowd: impl Future<Output = T>) -> T {
+async fn in_scripts<T>(count: u64, server: &RedisServer, crowd: impl Future<Output = T>) -> T {
     let before = calls(server, "evalsha");
     let answers = crowd.await;
-    assert_eq!(calls(server, "evalsha") - before, 3, "{}", std::any::type_name::<T>());
+    assert_eq!(calls(server, "evalsha") - before, count, "{}", std::any::type_name::<T>());
     answers
 }
 
@@ -40,9 +39,10 @@ async fn a_crowd_shares_its_scripts(flavour: Flavour) {
     let (store, names) = (open(&server.url()).await, numbered("order", 50));
     // A listing waits for the probe for shards, before which a crowd goes singly.
     store.list("").await.unwrap();
-    let held = in_three_scripts(&server, win_all(&store, &names)).await;
+    // The first two callers of the first crowd go alone.
+    let held = in_scripts(3, &server, win_all(&store, &names)).await;
     let reads = join_all(held.iter().map(|held| store.inspect(&held.claim.name)));
-    for (record, held) in in_three_scripts(&server, reads).await.into_iter().zip(&held) {
+    for (record, held) in in_scripts(1, &server, reads).await.into_iter().zip(&held) {
         assert_eq!(record.unwrap().claim(), Some(&held.claim));
     }
     let waiters: Vec<_> = names.iter().map(|name| (candidacy(name, "me"), TTL)).collect();
@@ -50,18 +50,24 @@ async fn a_crowd_shares_its_scripts(flavour: Flavour) {
     store.announce_all(&waiters).await.unwrap();
     assert_eq!(calls(&server, "evalsha") - before, 1);
     let lists = join_all(waiters.iter().map(|(waiter, _)| store.candidates(&waiter.name)));
-    for (listed, (waiter, _)) in in_three_scripts(&server, lists).await.into_iter().zip(&waiters) {
+    for (listed, (waiter, _)) in in_scripts(1, &server, lists).await.into_iter().zip(&waiters) {
         assert_eq!(listed.unwrap(), std::slice::from_ref(waiter));
     }
-    in_three_scripts(&server, join_all(waiters.iter().map(|(waiter, _)| store.withdraw(waiter)))).await;
-    in_three_scripts(&server, join_all(held.iter().map(|held| release(&store, &held.claim)))).await;
+    in_scripts(1, &server, join_all(waiters.iter().map(|(waiter, _)| store.withdraw(waiter)))).await;
+    in_scripts(1, &server, join_all(held.iter().map(|held| release(&store, &held.claim)))).await;
     assert_eq!(store.candidates(&lease("order 49")).await.unwrap(), []);
     assert_eq!(store.inspect(&lease("order 49")).await.unwrap().claim(), None);
 }
 
+/// A listing waits for the probe for shards, before which a crowd goes singly.
+async fn open_and_probe(address: &str) -> RedisStore {
+    let store = open(address).await;
+    store.list("").await.unwrap();
+    store
+}
+
 /// Acquires and releases the leases together, and does so again, when they are no longer new.
 async fn hold_twice(store: &RedisStore, names: &[String]) {
-    store.list("").await.unwrap();
     for _ in 0..2 {
         let held = win_all(store, names).await;
         join_all(held.iter().map(|held| release(store, &held.claim))).await;
@@ -71,18 +77,16 @@ async fn hold_twice(store: &RedisStore, names: &[String]) {
 async fn the_swaps_of_a_batch_share_their_commands(flavour: Flavour) {
     let server = Redis::new().flavour(flavour).start().await.unwrap();
     add_user(&server, &[ACL]);
-    let store = open(&format!("redis://lh:pw@{}", server.addr())).await;
-    hold_twice(&store, &numbered("warm", 3)).await;
+    let store = open_and_probe(&format!("redis://lh:pw@{}", server.addr())).await;
+    hold_twice(&store, &numbered("warm", 10)).await;
     let mut counts = Vec::new();
     for size in [10, 100] {
         server.cli(&["CONFIG", "RESETSTAT"]);
         hold_twice(&store, &numbered(&format!("of {size}"), size)).await;
-        counts.push(["set", "mset", "exists", "sadd"].map(|command| calls(&server, command)));
-        // The listing reads too, and the first two callers of a crowd go alone.
-        assert!(calls(&server, "get") <= 12 && calls(&server, "mget") <= 4, "{size}");
+        counts.push(["get", "mget", "exists", "set", "mset", "sadd"].map(|command| calls(&server, command)));
         assert_eq!(calls(&server, "publish"), 4 * size as u64);
     }
-    assert_eq!(counts, [[8, 4, 2, 3]; 2]);
+    assert_eq!(counts, [[0, 3, 2, 0, 4, 1]; 2]);
 }
 
 /// Hosted services remove commands.
@@ -92,7 +96,7 @@ async fn a_batch_needs_no_command_for_many_keys(flavour: Flavour) {
         builder = builder.config("rename-command", &format!("{command} HIDDEN-{command}"));
     }
     let server = builder.start().await.unwrap();
-    let store = open(&server.url()).await;
+    let store = open_and_probe(&server.url()).await;
     hold_twice(&store, &numbered("order", 20)).await;
     assert_eq!(store.list("").await.unwrap().len(), 20);
 }
@@ -102,7 +106,7 @@ async fn a_batch_needs_no_command_for_many_keys(flavour: Flavour) {
 async fn a_user_without_the_right_to_mset_causes_no_denial() {
     let server = Redis::new().flavour(Flavour::Redis82).start().await.unwrap();
     add_user(&server, &[ACL, "-mset"]);
-    let store = open(&format!("redis://lh:pw@{}", server.addr())).await;
+    let store = open_and_probe(&format!("redis://lh:pw@{}", server.addr())).await;
     server.cli(&["ACL", "LOG", "RESET"]);
     hold_twice(&store, &numbered("order", 20)).await;
     assert_eq!(server.cli(&["ACL", "LOG"]).text().trim(), "");
@@ -140,7 +144,7 @@ async fn a_batch_locks_programs_of_layout_1_out_of_each_lease() {
     server.cli(&["SET", "leasehold:layout", "2 migrated"]);
     server.cli(&["SET", "leasehold:{order 7}:fence", "foreign"]);
     let names = numbered("order", 10);
-    hold_twice(&open(&server.url()).await, &names).await;
+    hold_twice(&open_and_probe(&server.url()).await, &names).await;
     for name in names {
         let old = server.cli(&["GET", &format!("leasehold:{{{name}}}:fence")]).text();
         assert!(old.starts_with(if name == "order 7" { "foreign" } else { "migrated to layout 2" }), "{old}");
@@ -151,8 +155,7 @@ async fn a_batch_locks_programs_of_layout_1_out_of_each_lease() {
 async fn a_batch_takes_back_the_leases_that_it_cannot_index() {
     let server = Redis::new().start().await.unwrap();
     add_user(&server, &[ACL, "-sadd -hset"]);
-    let store = open(&format!("redis://lh:pw@{}", server.addr())).await;
-    store.list("").await.unwrap();
+    let store = open_and_probe(&format!("redis://lh:pw@{}", server.addr())).await;
     for answer in acquire_all(&store, &numbered("order", 10)).await {
         assert_eq!(refused(answer), StoreErrorKind::Denied);
     }
