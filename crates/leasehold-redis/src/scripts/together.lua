@@ -24,6 +24,7 @@ local function write_together(KEYS, ARGV, entries, set, name, width)
     end
   end
   if n < 2 then return false, false end
+  -- If an entry is then refused, its name stays in the index, but is not listed.
   local are_indexed = set and type(pcall('SADD', set, unpack(names, 1, n))) == 'number'
   -- The server logs each denial, so it is asked for the right first. Redis 6.2 cannot be asked, and yields an error's text.
   local _, may_write = protect(redis.acl_check_cmd, 'MSET', words[1], '')
