@@ -1,7 +1,7 @@
 //! Combines the script calls of concurrent callers into one script call.
 
 use super::{Answer, Client};
-use crate::script::Request;
+use crate::script::{Combined, Request};
 use leasehold_core::{
     StoreErrorKind,
     driver::{
@@ -10,7 +10,11 @@ use leasehold_core::{
     },
 };
 use redis::Value;
-use std::sync::Arc;
+use std::sync::{Arc, atomic::Ordering::Relaxed};
+
+/// After a batch of this many requests, the next request waits for company even if it is alone. Otherwise the
+/// first callers of each crowd would go singly, at several times the cost.
+const MIN_CROWD: usize = 4;
 
 /// The result of one request in a batch.
 #[derive(Clone)]
@@ -30,7 +34,7 @@ impl Client {
         let caller = if may_batch { Some(self.inner.batcher.enter()) } else { None };
         // A batch is only worthwhile if there are concurrent callers.
         if let Some(caller) = &caller
-            && caller.has_company()
+            && (caller.has_company() || self.expects_crowd())
         {
             let spawn = |batch| drop(self.spawn(inherit_renewal(self.clone().send_batch(batch))));
             let outcome = caller.join(request.clone(), spawn).await?;
@@ -42,6 +46,11 @@ impl Client {
         Box::pin(self.execute_alone(request)).await
     }
 
+    /// Whether a request is probably the first of many. A renewal does not wait to find out.
+    fn expects_crowd(&self) -> bool {
+        self.inner.expects_crowd.load(Relaxed) && !is_renewal()
+    }
+
     /// Returns a guard. While it lives, a call that may be batched joins a batch even without concurrent
     /// callers.
     pub(crate) fn expect_many(&self) -> impl Sized + Send {
@@ -51,7 +60,10 @@ impl Client {
     /// Waits for callers to join `batch`, sends it, and delivers the outcomes. Requests are combined only if
     /// all keys are known to be on one server.
     async fn send_batch(self, mut batch: Batch<Arc<Request>, BatchOutcome>) {
-        batch.gather().await;
+        let request_count = batch.gather().await;
+        if !is_renewal() {
+            self.inner.expects_crowd.store(request_count >= MIN_CROWD, Relaxed);
+        }
         // A lease renewal does not wait for a new connection, because it can also use an old one whose
         // answers are late.
         let connect_result = if is_renewal() { Ok(()) } else { self.connection().await.map(drop) };
@@ -69,12 +81,7 @@ impl Client {
 
     /// Sends the requests as one script call, and returns their outcomes in the order of `requests`.
     async fn execute_batch(&self, requests: &[Arc<Request>]) -> Vec<BatchOutcome> {
-        // Deletions go last. Once a script has deleted a key, Redis accepts its later writes even at the
-        // memory limit, so they would bypass that limit.
-        let mut order: Vec<usize> = (0..requests.len()).collect();
-        order.sort_by_key(|index| requests[*index].deletes);
-
-        let combined_request = Request::batch(order.iter().map(|index| &*requests[*index]));
+        let (combined_request, combined) = Combined::new(requests);
         let (values, is_repeated, relies_on_wait) = match self.execute_alone(combined_request.into()).await {
             Ok(Answer { value: Value::Array(values), is_repeated, relies_on_wait }) => {
                 (values, is_repeated, relies_on_wait)
@@ -87,12 +94,10 @@ impl Client {
             Err(error) => return vec![outcome_of_error(error); requests.len()],
         };
 
-        let mut outcomes = vec![BatchOutcome::NotExecuted; requests.len()];
-        let mut values = values.into_iter();
-        for index in order {
-            outcomes[index] = match values.next() {
+        let outcomes = combined.split(values).into_iter().zip(requests).map(|(value, request)| {
+            match value {
                 Some(Value::ServerError(error)) => {
-                    let error = self.to_driver_error(&error.into(), &requests[index], is_repeated);
+                    let error = self.to_driver_error(&error.into(), request, is_repeated);
                     if error.is_unknown() {
                         BatchOutcome::Finished(Err(error))
                     } else {
@@ -104,9 +109,9 @@ impl Client {
                 None => {
                     outcome_of_error(DriverError::refused(StoreErrorKind::Full).with_unknown(is_repeated))
                 }
-            };
-        }
-        outcomes
+            }
+        });
+        outcomes.collect()
     }
 }
 
