@@ -25,6 +25,8 @@ use tokio::{
 
 const WORK: Duration = Duration::from_millis(1);
 const ROUNDS: usize = 7;
+/// Longer than the 50 ms for which a node relies on its last read of a queue.
+const PAUSE_AFTER_USE: Duration = Duration::from_millis(100);
 
 #[derive(Clone)]
 enum Lock {
@@ -124,26 +126,38 @@ struct Load {
     times: usize,
     name: fn(usize) -> String,
     work: Duration,
-    /// Whether a client with its own connections and cache holds each name first.
-    is_used_before: bool,
+    history: History,
+}
+
+/// Who has held the names before a round. The other client has its own connections and cache.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum History {
+    None,
+    OtherClient,
+    /// The measured client, and then the other one.
+    BothClients,
 }
 
 impl Load {
     const fn new(what: &'static str, callers: usize, times: usize, name: fn(usize) -> String) -> Self {
-        Self { what, callers, times, name, work: Duration::ZERO, is_used_before: false }
+        Self { what, callers, times, name, work: Duration::ZERO, history: History::None }
     }
 }
 
 /// The two kinds of lock take turns, so that a busy moment meets both.
 async fn compare(table: &mut Table, kind: &str, peer: &str, url: &str, loads: &[Load]) -> Result<()> {
     let locks = [Lock::open(kind, url).await?, Lock::open(peer, url).await?];
-    for &Load { what, callers, times, name, work, is_used_before } in loads {
+    for &Load { what, callers, times, name, work, history } in loads {
         let mut took = [const { Vec::new() }; 2];
         for _ in 0..ROUNDS {
             for ((lock, side), took) in locks.iter().zip([kind, peer]).zip(&mut took) {
                 let names = names(callers, times, name);
-                if is_used_before {
+                if history == History::BothClients {
+                    lock.time(names.clone(), work).await?;
+                }
+                if history != History::None {
                     Lock::open(side, url).await?.time(names.clone(), work).await?;
+                    sleep(PAUSE_AFTER_USE).await;
                 }
                 took.push(lock.time(names, work).await?);
             }

@@ -16,7 +16,8 @@
 //! | `holds` | short and contended holds, and semaphores, beside rslock and advisory locks; `round-trips` does so through a relay |
 //! | `holds/cost` | the client's processor time for a hold, beside rslock, and the memory of a held lease |
 //! | `forgetting` | holds with `forget_after` on Redis, beside those without; `forgetting-million` in a server that is too small for all names |
-//! | `contention` | up to a hundred nodes that want one name, beside `SET NX`, advisory locks and etcd's lock |
+//! | `contention` | up to 300 nodes that want one name, beside `SET NX`, advisory locks and etcd's lock |
+//! | `contention/cases` | its fleets, and the parts `contention-few`, `contention-narrow`, `contention-long` and `contention-hot` |
 //! | `overload` | the goodput of callers that keep arriving, beside `SET NX` and advisory locks |
 //! | `services` | calls to the elected actor, and its events; beside bare tonic and Redis |
 //! | `entities` | durable calls on PostgreSQL, beside row locks and one statement; their takeover and their memory |
@@ -42,7 +43,7 @@
 //! | `cores` | a server on one core, its clients on the others |
 //! | `crowd` | thousands of leases, held at once by one node |
 //! | `resource` | the work under a lock, which fails if holders overlap |
-//! | `server` | Redis, PostgreSQL or etcd for a hundred nodes |
+//! | `server` | Redis, PostgreSQL or etcd for a fleet |
 //! | `table`, `chart` | the rows, the page that they make, and its chart |
 
 mod builds;

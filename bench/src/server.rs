@@ -1,10 +1,12 @@
-//! A server for a hundred nodes. PostgreSQL and etcd force each commit to the disk.
+//! A server for a fleet. PostgreSQL and etcd force each commit to the disk.
 
 use anyhow::{Context, Result};
 use leasehold_testkit::{etcd::Etcd, postgres::Postgres, redis::Redis};
 use std::{any::Any, fs, net::SocketAddr, ops::DerefMut, time::Duration};
 
-#[derive(Clone, Copy)]
+const CONNECTIONS_PER_NODE: usize = 6;
+
+#[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Kind {
     Redis,
     Postgres,
@@ -23,14 +25,20 @@ pub(crate) struct Server {
 }
 
 impl Server {
+    /// Starts a server for up to a hundred nodes.
     pub(crate) async fn start(kind: Kind) -> Result<Self> {
+        Self::start_for(kind, 100).await
+    }
+
+    pub(crate) async fn start_for(kind: Kind, nodes: usize) -> Result<Self> {
         Ok(match kind {
             Kind::Redis => {
                 let server = Redis::new().start().await?;
                 Self::new(kind, server.url(), server)
             }
             Kind::Postgres => {
-                let server = Postgres::new().fsync().config("max_connections", "600").start().await?;
+                let connections = (CONNECTIONS_PER_NODE * nodes.max(100)).to_string();
+                let server = Postgres::new().fsync().config("max_connections", &connections).start().await?;
                 Self::new(kind, server.url(), server)
             }
             Kind::Etcd => {

@@ -1,9 +1,10 @@
-//! What a hold costs its own process: processor time while nobody contends, and memory while it lasts.
+//! What a hold costs: processor time of the client and the server while nobody contends, and heap while it lasts.
 
 use super::{Lock, names, new_name};
 use crate::{
     cores::Cores,
-    memory::resident,
+    memory::anonymous,
+    server::cpu_of_tree,
     table::{Figure, Table, median},
 };
 use anyhow::{Context as _, Result, ensure};
@@ -25,34 +26,57 @@ const WATCHED_AFTER: Duration = Duration::from_secs(2);
 pub(crate) fn run(table: &mut Table) -> Result<()> {
     let cores = Cores::share_out()?;
     tokio::runtime::Runtime::new()?.block_on(async {
-        let redis = cores.server(Redis::new().start()).await??;
+        let mut redis = cores.server(Redis::new().start()).await??;
         let url = redis.url();
+        let server = redis.process().id().to_string();
         let peer = Lock::open("rslock", &url).await?;
         for (kind, label) in KINDS {
             let lock = Lock::open(kind, &url).await?;
-            let mut ours = Vec::new();
-            let mut theirs = Vec::new();
+            let mut ours = Times::default();
+            let mut theirs = Times::default();
             for _ in 0..ROUNDS {
-                ours.push(time_per_hold(&lock).await?);
-                theirs.push(time_per_hold(&peer).await?);
+                ours.add_round(&lock, &server).await?;
+                theirs.add_round(&peer, &server).await?;
             }
-            let what = format!("the client's processor time for {label}: Redis, 50 callers, new names");
-            table.compare(what, Figure::Time(median(&mut ours)), "rslock", Figure::Time(median(&mut theirs)));
+            for (side, mut ours, mut theirs) in
+                [("client", ours.client, theirs.client), ("server", ours.server, theirs.server)]
+            {
+                let what = format!("the {side}'s processor time for {label}: Redis, 50 callers, new names");
+                table.compare(
+                    what,
+                    Figure::Time(median(&mut ours)),
+                    "rslock",
+                    Figure::Time(median(&mut theirs)),
+                );
+            }
         }
         anyhow::Ok(())
     })?;
     for (kind, label) in KINDS {
-        table.figure(format!("the memory of a lease held by {label}"), Figure::Bytes(memory_in_child(kind)?));
+        table.figure(format!("the heap of a lease held by {label}"), Figure::Bytes(memory_in_child(kind)?));
     }
     Ok(())
 }
 
-/// Runs one round, and returns the processor time of this process for each hold.
-async fn time_per_hold(lock: &Lock) -> Result<Duration> {
-    let names = names(CALLERS, HOLDS_PER_CALLER, new_name);
-    let before = processor_time()?;
-    lock.time(names, Duration::ZERO).await?;
-    Ok((processor_time()? - before) / (CALLERS * HOLDS_PER_CALLER) as u32)
+/// The processor time for a hold, in each round.
+#[derive(Default)]
+struct Times {
+    client: Vec<Duration>,
+    server: Vec<Duration>,
+}
+
+impl Times {
+    /// `server` is the id of its process.
+    async fn add_round(&mut self, lock: &Lock, server: &str) -> Result<()> {
+        let names = names(CALLERS, HOLDS_PER_CALLER, new_name);
+        let holds = (CALLERS * HOLDS_PER_CALLER) as u32;
+        let server_before = cpu_of_tree(server)?;
+        let client_before = processor_time()?;
+        lock.time(names, Duration::ZERO).await?;
+        self.client.push((processor_time()? - client_before) / holds);
+        self.server.push(cpu_of_tree(server)?.saturating_sub(server_before) / holds);
+        Ok(())
+    }
 }
 
 fn processor_time() -> Result<Duration> {
@@ -66,12 +90,15 @@ fn memory_in_child(kind: &str) -> Result<f64> {
     Ok(String::from_utf8(child.stdout)?.trim().parse()?)
 }
 
-/// Holds many leases of the memory store, and prints the resident bytes of each. They include the caller's
-/// task and the store's entry.
+/// Holds many leases of the memory store, and prints the heap of each in bytes. That includes the caller's
+/// task and the store's entry. The program's code does not count, because its size differs between releases.
 #[tokio::main(flavor = "current_thread")]
 pub(crate) async fn child(kind: &str) -> Result<()> {
+    // Huge pages would make the heap grow in steps of 2 MB.
+    #[cfg(target_os = "linux")]
+    rustix::thread::disable_transparent_huge_pages(true)?;
     let node = Node::connect("memory:").await?;
-    let before = resident()?;
+    let before = anonymous()?;
     for number in 0..HELD_LEASES {
         let lease = node.lease(format!("lease {number}")).ttl(Duration::from_mins(10));
         let (held_tx, held_rx) = oneshot::channel();
@@ -90,7 +117,7 @@ pub(crate) async fn child(kind: &str) -> Result<()> {
         held_rx.await.context("a lease was not acquired")?;
     }
     sleep(WATCHED_AFTER).await;
-    println!("{}", (resident()? - before) as f64 / HELD_LEASES as f64);
+    println!("{}", (anonymous()? - before) as f64 / HELD_LEASES as f64);
     // Releasing them would only take time.
     std::process::exit(0);
 }
