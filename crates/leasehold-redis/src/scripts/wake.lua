@@ -6,13 +6,14 @@
 
 local key, nodes, foremost = KEYS[1], tonumber(ARGV[1]), nil
 for i = 4, #ARGV do
-  local place = place_of(call('HGET', key, ARGV[i]) or '')
+  local entry = call('HGET', key, ARGV[i])
+  local place = entry and not is_expired(entry) and place_of(entry)
   if place and (not foremost or place < foremost) then foremost = place end
   call('HDEL', key, ARGV[i])
 end
 if not foremost or nodes == 0 then return now end
 
-local line = line_up(call('HGETALL', key))
+local line = line_up(call('HGETALL', key), nodes)
 if line[nodes + 1] and line[nodes + 1] < foremost then return now end
 for i = 1, math.min(nodes, #line) do
   pcall('PUBLISH', ARGV[2] .. sub(line[i], 25, 32) .. ARGV[3], sub(line[i], 33) .. ' ' .. ARGV[1] .. '\n')
