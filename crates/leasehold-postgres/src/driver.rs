@@ -346,11 +346,11 @@ impl Driver for PostgresDriver {
     }
 
     async fn delete_and_wake(&self, leavers: &[(Key, usize)]) -> Result<(), DriverError> {
-        let Keys { names, items, .. } = leavers.iter().map(|(key, _)| key).collect();
+        let Keys { collections, names, items } = leavers.iter().map(|(key, _)| key).collect();
         let nodes: Vec<_> = leavers.iter().map(|(_, nodes)| to_sql_count(*nodes)).collect();
         let prefix = channel::name_prefix(self.pool.server.config.schema());
         let statement = &self.pool.server.statements.delete_and_wake;
-        match self.pool.query_blocking(statement, &[&names, &items, &nodes, &prefix]).await {
+        match self.pool.query_blocking(statement, &[&collections, &names, &items, &nodes, &prefix]).await {
             Err(error) if !error.is_unknown() => {}
             result => return result.map(drop),
         }

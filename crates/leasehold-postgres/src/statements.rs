@@ -144,8 +144,8 @@ pub(crate) struct Statements {
     /// Lists the head of the roster `$1` for `$2` nodes, oldest first. Two further columns have the rank at
     /// which it was cut, or null, and the number of entries that were left out.
     pub(crate) head: Statement,
-    /// Removes candidates, and wakes the heads of their rosters. `$1` to `$3` are arrays of names, items and
-    /// numbers of nodes, and `$4` is the prefix of the names of channels.
+    /// Removes candidates, and wakes the heads of their rosters. `$1` to `$4` are arrays of collections,
+    /// names, items and numbers of nodes, and `$5` is the prefix of the names of channels.
     pub(crate) delete_and_wake: Statement,
     /// Reads up to `$4` entries after the name `$2` and the item `$3`, or from that name on if `$3` is null.
     pub(crate) page: Statement,

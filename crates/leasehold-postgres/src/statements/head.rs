@@ -3,7 +3,7 @@
 //! The *place* of a labelled entry is a text that sorts as the waiters do: its rank, and then the number of
 //! its creation. A *node* is the address and the queue in its label.
 
-use super::{Builder, EQ, Effect, GE, GT, NE, NOW, PLUS, Statement, set_local};
+use super::{Builder, EQ, Effect, GE, GT, NE, NOW, PLUS, Statement, same_key, set_local};
 use crate::channel::{ADDRESS_DIGITS, WAKE_UP_DIGIT};
 use leasehold_core::driver::head::{FIELD_LEN, LABEL_PREFIX, WAKE_UP_PREFIX};
 use tokio_postgres::types::Type;
@@ -51,34 +51,37 @@ impl Builder {
         // `line` has the nodes of the head, and the first node behind it. The statement still sees the rows
         // that it deletes, so it leaves them out by their items.
         //
+        // The collection is a parameter. With a constant, and statistics from a time without waiters, the
+        // planner would read the candidates of all leases.
+        //
         // Transactions that notify commit one after another, so this one does not wait for the disk. An entry
         // that a crash of the server brings back expires by itself.
         Statement::new(
             Effect::Idempotent,
             format!(
-                "WITH gone AS (DELETE FROM {table} e USING unnest($1, $2, $3) AS a (name, item, nodes) \
-                   WHERE e.collection {EQ} 'candidate' AND e.name {EQ} a.name AND e.item {EQ} a.item \
-                     AND {without_flush} AND {short_lock_timeout} \
+                "WITH gone AS (DELETE FROM {table} e USING unnest($1, $2, $3, $4) AS a (collection, name, item, nodes) \
+                   WHERE {is_leaver} AND {without_flush} AND {short_lock_timeout} \
                    RETURNING e.name, a.nodes, {place} AS place), \
                  roster AS (SELECT name, pg_catalog.max(nodes) AS nodes, pg_catalog.min(place) AS foremost FROM gone \
                    WHERE place IS NOT NULL AND nodes {GT} 0 GROUP BY name), \
                  line AS MATERIALIZED (SELECT r.*, n.* FROM roster r, LATERAL (SELECT node, pg_catalog.min(place) AS place, \
                        pg_catalog.row_number() OVER (ORDER BY pg_catalog.min(place)) AS position \
                      FROM (SELECT {node} AS node, {place} AS place FROM {table} e \
-                       WHERE e.collection {EQ} 'candidate' AND e.name {EQ} r.name AND e.item {NE} ALL ($2) OFFSET 0) e \
+                       WHERE e.collection {EQ} 'candidate' AND e.name {EQ} r.name AND e.item {NE} ALL ($3) OFFSET 0) e \
                      WHERE place IS NOT NULL GROUP BY node ORDER BY 2 LIMIT r.nodes {PLUS} 1) n) \
-                 SELECT pg_catalog.pg_notify(pg_catalog.concat($4, '{WAKE_UP_DIGIT}', pg_catalog.substr(node, 1, {ADDRESS_DIGITS})), \
+                 SELECT pg_catalog.pg_notify(pg_catalog.concat($5, '{WAKE_UP_DIGIT}', pg_catalog.substr(node, 1, {ADDRESS_DIGITS})), \
                    pg_catalog.concat(E'message\\n{WAKE_UP_PREFIX}', pg_catalog.substr(node, 1, {FIELD_LEN}), E'\\n', \
                      pg_catalog.substr(node, {queue_start}), ' ', nodes)) \
                  FROM line l WHERE l.nodes {GE} l.position AND NOT EXISTS (SELECT FROM line behind \
                    WHERE behind.name {EQ} l.name AND behind.position {GT} l.nodes AND l.foremost {GT} behind.place)",
+                is_leaver = same_key("a"),
                 without_flush = set_local("synchronous_commit", "off"),
                 short_lock_timeout = set_local("lock_timeout", "100"),
                 place = place(),
                 node = node(),
                 queue_start = FIELD_LEN + 1,
             ),
-            &[Type::TEXT_ARRAY, Type::TEXT_ARRAY, Type::INT8_ARRAY, Type::TEXT],
+            &[Type::TEXT_ARRAY, Type::TEXT_ARRAY, Type::TEXT_ARRAY, Type::INT8_ARRAY, Type::TEXT],
         )
     }
 }
