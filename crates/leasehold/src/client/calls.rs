@@ -101,3 +101,61 @@ fn run_together(calls: &mut Vec<BoxFuture<'static, ()>>) -> impl Future<Output =
         })
     })
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::{collections::HashSet, future::pending};
+    use tokio::{
+        sync::{mpsc, oneshot},
+        task::{self, yield_now},
+    };
+
+    #[tokio::test]
+    async fn calls_share_a_task_up_to_a_bound() {
+        let mut calls = Calls::default();
+        let (task_tx, mut task_rx) = mpsc::unbounded_channel();
+        for _ in 0..=2 * MAX_CALLS_PER_TASK {
+            let task_tx = task_tx.clone();
+            calls.start_with_others(async move { task_tx.send(task::id()).unwrap() });
+        }
+        calls.flush();
+        let mut tasks = HashSet::new();
+        for _ in 0..=2 * MAX_CALLS_PER_TASK {
+            tasks.insert(task_rx.recv().await.unwrap());
+        }
+        assert_eq!(tasks.len(), 3);
+    }
+
+    #[tokio::test]
+    async fn a_call_that_hangs_or_panics_leaves_the_others_of_its_task_alone() {
+        let mut calls = Calls::default();
+        let (done_tx, done_rx) = oneshot::channel();
+        let (alive_tx, mut alive_rx) = oneshot::channel::<()>();
+        calls.start_with_others(async move {
+            let _alive_tx = alive_tx;
+            pending().await
+        });
+        calls.start_with_others(async { panic!("a call has a bug") });
+        calls.start_with_others(async move {
+            yield_now().await;
+            done_tx.send(()).unwrap();
+        });
+        calls.flush();
+        done_rx.await.unwrap();
+        assert_eq!(alive_rx.try_recv(), Err(oneshot::error::TryRecvError::Empty));
+        calls.abort();
+        alive_rx.await.unwrap_err();
+    }
+
+    #[tokio::test]
+    async fn a_drain_waits_for_calls_that_have_no_task_yet() {
+        let mut calls = Calls::default();
+        let (done_tx, mut done_rx) = oneshot::channel();
+        let (drained_tx, drained_rx) = oneshot::channel();
+        calls.start_with_others(async move { done_tx.send(()).unwrap() });
+        assert!(!calls.drain(move || drained_tx.send(()).unwrap()));
+        drained_rx.await.unwrap();
+        assert_eq!(done_rx.try_recv(), Ok(()));
+    }
+}

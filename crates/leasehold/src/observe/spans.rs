@@ -393,7 +393,8 @@ impl Traces {
     /// Opens the span of one request that renews `batch` leases. Only failed or slow renewals also get their
     /// own spans.
     pub(crate) fn renew_batch(&self, batch: usize) -> Span {
-        debug_span!("lease.renew.batch", batch = integer(batch))
+        // The store client may run in the span of any caller that has woken it.
+        debug_span!(parent: None, "lease.renew.batch", batch = integer(batch))
     }
 
     /// Records a span for a renewal that failed or was slow. For all others, metrics suffice.

@@ -172,3 +172,39 @@ impl fmt::Debug for StoreClientRef {
         self.actor.fmt(f)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{Node, support::reply::Reply};
+    use leasehold_core::LeaseName;
+    use std::time::Duration;
+    use tokio::sync::oneshot;
+
+    #[tokio::test]
+    async fn an_urgent_message_goes_ahead_of_a_burst_whose_memory_is_then_freed() {
+        let node = Node::connect("memory:").await.unwrap();
+        let client = &node.context().store_client;
+        let burst = 4 * KEPT_CAPACITY;
+        for _ in 0..burst {
+            client.cast(StoreClientMsg::SendRenewals).unwrap();
+        }
+        client.cast_urgent(Urgent::RenewalsDue);
+        assert!(matches!(client.mailbox.next(), Some(Next::Urgent(_))));
+        assert_eq!(std::iter::from_fn(|| client.mailbox.next()).count(), burst);
+        assert!(lock(&client.mailbox.0).messages.capacity() <= KEPT_CAPACITY);
+    }
+
+    #[tokio::test]
+    async fn a_killed_store_client_drops_its_messages_and_refuses_later_ones() {
+        let node = Node::connect("memory:").await.unwrap();
+        let client = &node.context().store_client;
+        let (answer_tx, answer_rx) = oneshot::channel();
+        let done = Reply::new(move |answer| drop(answer_tx.send(answer)));
+        let name = LeaseName::new("l").unwrap();
+        client.cast(StoreClientMsg::Inspect { name, within: Duration::ZERO, done }).unwrap();
+        client.actor.kill();
+        answer_rx.await.unwrap_err();
+        client.cast(StoreClientMsg::SendRenewals).unwrap_err();
+    }
+}
