@@ -393,7 +393,7 @@ impl Traces {
     /// Opens the span of one request that renews `batch` leases. Only failed or slow renewals also get their
     /// own spans.
     pub(crate) fn renew_batch(&self, batch: usize) -> Span {
-        // The store client may run in the span of any caller that has woken it.
+        // The store client runs in the span of whichever caller has woken it.
         debug_span!(parent: None, "lease.renew.batch", batch = integer(batch))
     }
 
@@ -406,7 +406,7 @@ impl Traces {
         acquired_in: &TraceContext,
     ) {
         let span = fallible_span!(
-            "lease.renew", lease = %claim.name, replica = %claim.replica, fence = integer(claim.fence.get()),
+            parent: None, "lease.renew", lease = %claim.name, replica = %claim.replica, fence = integer(claim.fence.get()),
             outcome = answer.as_str(), took_ms = integer(took.as_millis()),
         );
         match answer {

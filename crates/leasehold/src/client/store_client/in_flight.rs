@@ -117,6 +117,7 @@ impl InFlight {
         }
     }
 
+    /// Handles a message. The requests that it leads to may wait for [`Self::start_requests`].
     pub(super) fn on(&mut self, msg: StoreClientMsg) {
         match msg {
             StoreClientMsg::Acquire { call, unsent, is_repeat, has_failed, done } => {
