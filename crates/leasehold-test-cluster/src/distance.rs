@@ -8,7 +8,7 @@ use leasehold::store::{
     Capabilities, Finding,
     driver::{
         Collection, Driver, DriverError, Event, Found, Key, Listed, Selection, Subscription, Swap, Swapped,
-        Topic,
+        Topic, head::Head,
     },
     memory::{MemoryDriver, MemorySubscription},
 };
@@ -75,6 +75,18 @@ impl Driver for DistantDriver {
 
     async fn list(&self, collection: Collection, selection: Selection<'_>) -> Result<Listed, DriverError> {
         self.request(self.driver.list(collection, selection)).await
+    }
+
+    fn can_wake(&self) -> bool {
+        self.driver.can_wake()
+    }
+
+    async fn head(&self, group: &str, nodes: usize) -> Result<Head, DriverError> {
+        self.request(self.driver.head(group, nodes)).await
+    }
+
+    async fn delete_and_wake(&self, leavers: &[(Key, usize)]) -> Result<(), DriverError> {
+        self.request(self.driver.delete_and_wake(leavers)).await
     }
 
     async fn subscribe(&self) -> Result<DistantSubscription, DriverError> {

@@ -7,7 +7,7 @@ use leasehold::{
         Capabilities, DriverStore, Finding,
         driver::{
             Collection, Driver, DriverError, Event, Found, Key, Listed, Selection, Subscription, Swap,
-            Swapped, Topic, Write, link::Limits,
+            Swapped, Topic, Write, head::Head, link::Limits,
         },
         memory::{MemoryDriver, MemorySubscription},
     },
@@ -33,6 +33,7 @@ pub(super) struct Metered {
     /// What each listed entry adds to the cost of a request.
     entry_cost: Duration,
     has_digests: bool,
+    can_wake: bool,
     /// Set if its subscriptions get no events, or get them only at each `tick`.
     polling: Option<Capabilities>,
     tick: Option<Duration>,
@@ -72,6 +73,7 @@ impl Metered {
             latency: Duration::ZERO,
             entry_cost: Duration::ZERO,
             has_digests: true,
+            can_wake: false,
             polling: None,
             tick: None,
         }
@@ -79,6 +81,11 @@ impl Metered {
 
     pub(super) fn distant(self, latency: Duration) -> Self {
         Self { latency, ..self }
+    }
+
+    /// Lets waiters sleep, as Redis and PostgreSQL do.
+    pub(super) fn waking(self, can_wake: bool) -> Self {
+        Self { can_wake, ..self }
     }
 
     /// Serves one request at a time, and takes its time for each.
@@ -208,6 +215,22 @@ impl Driver for Metered {
             self.wait_in_line(self.entry_cost * listed.len() as u32).await;
         }
         Ok(listed)
+    }
+
+    fn can_wake(&self) -> bool {
+        self.can_wake
+    }
+
+    async fn head(&self, group: &str, nodes: usize) -> Result<Head, DriverError> {
+        self.counts.entry("list", Collection::Candidate);
+        self.occupy(MS).await;
+        self.driver.head(group, nodes).await
+    }
+
+    async fn delete_and_wake(&self, leavers: &[(Key, usize)]) -> Result<(), DriverError> {
+        leavers.iter().for_each(|(key, _)| self.counts.entry("write", key.collection));
+        self.occupy(5 * MS * leavers.len() as u32).await;
+        self.driver.delete_and_wake(leavers).await
     }
 
     async fn subscribe(&self) -> Result<MeteredSubscription, DriverError> {

@@ -14,9 +14,10 @@ use tokio::time::{Instant, sleep};
 
 /// Offers `load` times the capacity to ten nodes. A hold takes its work and two round trips.
 async fn check_goodput(work: Duration, latency: Duration, load: u32) {
-    for limit in [Limit::Wait(2 * SECOND), Limit::Cancel(2 * SECOND)] {
+    let limits = [Limit::Wait(2 * SECOND), Limit::Cancel(2 * SECOND)];
+    for (limit, can_wake) in limits.into_iter().flat_map(|limit| [(limit, false), (limit, true)]) {
         let stage = Stage::new();
-        let nodes = start_nodes(&stage, &Metered::new(&stage).distant(latency), 10).await;
+        let nodes = start_nodes(&stage, &Metered::new(&stage).distant(latency).waking(can_wake), 10).await;
         let capacity = SECOND.div_duration_f64(work + 2 * latency) as u32;
         let late = Instant::now() + 5 * SECOND..Instant::now() + 8 * SECOND;
         let call = |node: &Node| limit.hold(node.lease("l"), work);
@@ -25,7 +26,7 @@ async fn check_goodput(work: Duration, latency: Duration, load: u32) {
         ends.sort();
         assert!(ends.windows(2).all(|two| two[1] - two[0] >= work), "I3");
         let percent = 100 * ends.iter().filter(|end| late.contains(end)).count() as u32 / (3 * capacity);
-        assert!(percent >= 80, "{percent}% of the capacity with {limit:?}");
+        assert!(percent >= 80, "{percent}% of the capacity with {limit:?}, can wake: {can_wake}");
         assert!(arrive(&nodes, capacity / 2, SECOND, call).await.iter().all(Option::is_some), "I20");
         sleep(SECOND).await;
         assert_eq!(stage.memory.candidates(&name_of("l")).await.unwrap(), [], "I11");

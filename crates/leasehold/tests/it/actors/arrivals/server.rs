@@ -9,7 +9,8 @@ use leasehold::{
     store::{
         Capabilities, DriverStore, Finding, StoreErrorKind,
         driver::{
-            Collection, Driver, DriverError, Found, Key, Listed, Selection, Swap, Swapped, link::Limits,
+            Collection, Driver, DriverError, Found, Key, Listed, Selection, Swap, Swapped, head::Head,
+            link::Limits,
         },
     },
 };
@@ -22,7 +23,7 @@ use tokio::time::{sleep, timeout};
 /// How long the driver waits for one answer.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum TimeLimit {
-    /// A sixth of the ttl.
+    /// A sixth of the ttl. Such a server also wakes sleeping waiters.
     OfRedis,
     /// A third of the ttl.
     OfEtcd,
@@ -148,6 +149,22 @@ impl Driver for Server {
     ) -> (Result<Listed, DriverError>, Found) {
         let listed = self.list(collection, selection).await;
         (listed, self.queue.driver.get(std::slice::from_ref(key)).await.remove(0))
+    }
+
+    fn can_wake(&self) -> bool {
+        matches!(self.time_limit, TimeLimit::OfRedis)
+    }
+
+    async fn head(&self, group: &str, nodes: usize) -> Result<Head, DriverError> {
+        let queue = self.queue.clone();
+        self.send("", async move { queue.occupy(Duration::ZERO).await }).await?;
+        self.queue.driver.head(group, nodes).await
+    }
+
+    async fn delete_and_wake(&self, leavers: &[(Key, usize)]) -> Result<(), DriverError> {
+        let (queue, sent) = (self.queue.clone(), leavers.to_vec());
+        let name = name_of(leavers.first().map(|(key, _)| key));
+        self.send(&name, async move { queue.delete_and_wake(&sent).await }).await?
     }
 
     async fn subscribe(&self) -> Result<MeteredSubscription, DriverError> {
