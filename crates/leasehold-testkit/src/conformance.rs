@@ -71,6 +71,7 @@ mod sharing;
 mod shortcuts;
 mod subject;
 mod ttl;
+mod waking;
 mod watching;
 
 pub use crate::fixtures::{lease, replica, won};
@@ -108,7 +109,7 @@ impl Case {
     /// case takes seconds.
     #[must_use]
     pub fn is_timed(&self) -> bool {
-        const TIMED_NAME_PARTS: [&str; 16] = [
+        const TIMED_NAME_PARTS: [&str; 17] = [
             "rule_02_the_counter_outlives",
             "rule_02_forgotten_names",
             "rule_03_renewing_keeps",
@@ -125,6 +126,7 @@ impl Case {
             "sharers_take_their_ttl",
             "a_fraction_of_a_millisecond",
             "a_candidacy_ends_by_withdrawal",
+            "pass_over_expired_entries",
         ];
         TIMED_NAME_PARTS.iter().any(|part| self.name.contains(part))
     }

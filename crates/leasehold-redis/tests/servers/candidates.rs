@@ -57,3 +57,20 @@ async fn a_list_of_candidates_that_is_something_else_is_named() {
     assert!(error.to_string().contains("leasehold:{job}:candidate"), "{error}");
     assert_eq!(server.cli(&["GET", "leasehold:{job}:candidate"]).text(), "mine");
 }
+
+/// The scripts of every later release find the label by its position, and earlier releases read the other fields.
+#[tokio::test]
+async fn the_entry_of_a_waiter_that_can_be_woken_keeps_its_format() {
+    let (server, store) = fresh().await;
+    let id = AttemptId::from_bytes(*b"\x01\x02\x03\xff456789abcdef").into_wakeable();
+    let waiter = Candidacy { id, priority: -2, ..candidacy("job", "web-1") };
+    store.announce(&waiter, Duration::from_secs(60)).await.unwrap();
+    let field = "010203ff3435363738396162637a7a7a";
+    let entry = server.cli(&["HGET", KEY, field]).text();
+    let (header, value) = entry.split_once('\n').unwrap();
+    let address = &value[17..25];
+    assert!(address.bytes().all(|byte| byte.is_ascii_digit()), "{value}");
+    assert_eq!(header.len(), 64);
+    assert_eq!(value, format!(r#"{{"wake":"80000001{address}010203ff","replica":"web-1","priority":-2}}"#));
+    assert_eq!(who(&store).await, [waiter]);
+}

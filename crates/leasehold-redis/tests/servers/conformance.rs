@@ -1,10 +1,11 @@
 //! The contract of a store, on a real server. Each case has its own prefix and two users.
 
+use crate::deployments::ACL;
 use leasehold_core::BoxFuture;
 use leasehold_redis::RedisStore;
 use leasehold_testkit::{
-    conformance::{FastForward, Subject, real_expiry, run_all},
-    redis::{Flavour, Redis, RedisServer},
+    conformance::{FastForward, Subject, real_expiry, run_all, run_each},
+    redis::{Cluster, Flavour, Redis, RedisServer},
     steps::blocking_eventually,
 };
 use std::sync::Arc;
@@ -12,6 +13,36 @@ use std::sync::Arc;
 #[test]
 fn every_case_holds() {
     run_on(Flavour::System);
+}
+
+#[test]
+fn wake_ups_work_in_another_database_with_the_rights_of_the_manual() {
+    let runtime = tokio::runtime::Runtime::new().unwrap();
+    let server = runtime.block_on(Redis::new().start()).unwrap();
+    let line = format!("ACL SETUSER lh on >pw {ACL}");
+    assert_eq!(server.cli(&line.split(' ').collect::<Vec<_>>()).text(), "OK");
+    run_cases_of_wake_ups(&format!("redis://lh:pw@{}/3", server.addr()));
+}
+
+#[test]
+fn wake_ups_work_in_a_cluster() {
+    let runtime = tokio::runtime::Runtime::new().unwrap();
+    let cluster = runtime.block_on(Cluster::start()).unwrap();
+    run_cases_of_wake_ups(&cluster.url());
+}
+
+fn run_cases_of_wake_ups(url: &str) {
+    run_each(
+        |case| case.name.contains("wake_ups"),
+        async |case| {
+            let url = format!("{url}?prefix=leasehold:{case}:");
+            let store = crate::common::open(&url).await;
+            let other = crate::common::open(&url).await;
+            assert!(leasehold_core::Roster::can_wake(&store));
+            let time = FastForward::of(&store, &other);
+            Subject::new(Arc::new(store), Arc::new(other), time)
+        },
+    );
 }
 
 mod extended {

@@ -84,6 +84,8 @@ macro_rules! __leasehold_cases {
             roster::candidates_are_ranked_by_priority_then_by_arrival
             roster::a_candidacy_ends_by_withdrawal_or_by_silence
             roster::two_processes_with_one_replica_id_are_two_candidates
+            waking::a_head_and_its_wake_ups_follow_the_order_of_the_roster
+            waking::a_head_and_its_wake_ups_pass_over_expired_entries
             messages::a_message_arrives_whole_wherever_it_was_sent
             messages::a_message_waits_for_its_reader
             messages::a_message_is_read_once_and_by_its_addressee
