@@ -3,8 +3,9 @@
 use crate::{
     balance::Group,
     launch::{JOB, Running, json_lines, leasehold, output, program, with_env_of},
+    site::patient,
 };
-use leasehold_testkit::steps::blocking_eventually;
+use leasehold_testkit::{postgres::Postgres, redis::Redis, steps::blocking_eventually};
 use serde_json::{Value, json};
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -332,6 +333,61 @@ fn extended_a_group_with_0_1_7_rests_and_balances_by_load_once_that_has_left() {
     on_old.into_iter().for_each(|mut member| member.stop());
     group.wait_until("the heavy shard is nearly alone", || group.busiest(&heavy) <= 22);
     group.wait_for_rest();
+}
+
+/// Lines up waiters of both programs in turn, so many that the last new ones sleep, and lets each run once.
+/// `sleepers` asks the server how many processes listen for wake-ups.
+fn share_a_long_queue(url: &str, sleepers: impl Fn() -> usize) {
+    const WAITERS: usize = 28;
+    let old = Host { name: "old", program: released_program("LEASEHOLD_RELEASED"), url };
+    let new = Host { name: "new", program: env!("CARGO_BIN_EXE_leasehold").to_owned(), url };
+    if url.starts_with("postgres") {
+        old.exits(0, "doctor --migrate");
+    }
+    let mut holder = old.start("run job", LEADS);
+    let first = leads(&holder, 0, "none");
+
+    let dir = tempfile::tempdir().unwrap();
+    let job = format!(
+        "cd '{}' && mkdir held && echo $LEASEHOLD_FENCE >>tokens && rmdir held",
+        dir.path().display()
+    );
+    let mut waiters = Vec::new();
+    for host in [&new, &old].into_iter().cycle().take(WAITERS) {
+        waiters.push(host.start("run job", &job));
+        blocking_eventually("the old program reads every entry", || {
+            let status: Value = serde_json::from_str(&old.exits(0, "status job --json")).unwrap();
+            status["candidates"].as_array().unwrap().len() == waiters.len()
+        });
+    }
+    // The first eight of the new program stay awake.
+    blocking_eventually("the others sleep", || sleepers() >= WAITERS / 2 - 8);
+
+    holder.stop();
+    for waiter in &mut waiters {
+        assert_eq!(waiter.code(), 0, "I1: {}", waiter.stderr());
+    }
+    let tokens = fs::read_to_string(dir.path().join("tokens")).unwrap();
+    let tokens: Vec<u64> = tokens.lines().map(|token| token.parse().unwrap()).collect();
+    assert_eq!(tokens.len(), WAITERS);
+    assert!(first < tokens[0] && tokens.is_sorted_by(|a, b| a < b), "I2: {tokens:?}");
+}
+
+#[tokio::test]
+#[ignore = "needs Redis, and the program of a release"]
+async fn extended_waiters_sleep_beside_those_of_the_last_release_on_redis() {
+    let server = Redis::new().start().await.unwrap();
+    let sleepers = || server.cli(&["PUBSUB", "CHANNELS", "*{wake~*"]).text().lines().count();
+    share_a_long_queue(&patient(&server.url()), sleepers);
+}
+
+#[tokio::test]
+#[ignore = "needs PostgreSQL, and the program of a release"]
+async fn extended_waiters_sleep_beside_those_of_the_last_release_on_postgres() {
+    let server = Postgres::new().config("max_connections", "200").start().await.unwrap();
+    let listeners = "SELECT count(*) FROM pg_locks \
+        WHERE locktype = 'advisory' AND objsubid = 2 AND objid::bigint BETWEEN 1000 AND 1999";
+    share_a_long_queue(&patient(&server.url()), || server.sql(listeners).parse().unwrap());
 }
 
 macro_rules! on_each_store {

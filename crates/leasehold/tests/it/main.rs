@@ -7,6 +7,8 @@ mod busy;
 #[cfg(all(unix, feature = "etcd"))]
 mod etcd;
 mod fenced_resource;
+#[cfg(all(unix, feature = "redis", feature = "postgres"))]
+mod fleets;
 #[cfg(feature = "sqlite")]
 mod forgotten_names;
 mod measured;
@@ -14,4 +16,6 @@ mod on_signal;
 mod ractor_semantics;
 #[cfg(all(unix, feature = "redis"))]
 mod redis;
+#[cfg(all(unix, feature = "redis", feature = "postgres"))]
+mod round_trips;
 mod shared_turns;
