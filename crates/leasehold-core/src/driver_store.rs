@@ -52,7 +52,7 @@ use crate::{
 };
 use cache::LeaseCache;
 use dyn_driver::DynDriver;
-use floor::NoFloor;
+use floor::LastFloor;
 use futures_util::TryStreamExt;
 use name_locks::NameLocks;
 use overlap::Overlaps;
@@ -99,7 +99,7 @@ struct Shared {
     /// The renewals of shared leases that are in flight.
     overlaps: Overlaps,
     sleepers: Sleepers,
-    no_floor: NoFloor,
+    last_floor: LastFloor,
     /// Whether [`Shared::announce_marks`] has succeeded.
     has_announced_marks: AtomicBool,
 }
@@ -172,7 +172,7 @@ impl ErasedStore {
             sharer_locks: NameLocks::default(),
             overlaps: Overlaps::default(),
             sleepers: Sleepers::new(),
-            no_floor: NoFloor::default(),
+            last_floor: LastFloor::default(),
             has_announced_marks: AtomicBool::new(false),
         });
         let sweeper = Arc::new(Sweeper::new(shared.clone()));

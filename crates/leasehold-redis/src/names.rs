@@ -107,6 +107,11 @@ impl Names {
         [format!("{}{{{WAKE_UP_PREFIX}", self.prefix), format!("}}:message{}", self.channel_suffix)]
     }
 
+    /// Returns what follows a key in the name of its channel.
+    pub(crate) fn channel_suffix(&self) -> &str {
+        &self.channel_suffix
+    }
+
     /// Returns the channel that shows whether a process is alive.
     pub(crate) fn session_channel(&self, id: &str) -> String {
         format!("{}session:{id}", self.prefix)
