@@ -134,7 +134,7 @@ mod tests {
         let (alive_tx, mut alive_rx) = oneshot::channel::<()>();
         calls.start_with_others(async move {
             let _alive_tx = alive_tx;
-            pending().await
+            pending::<()>().await;
         });
         calls.start_with_others(async { panic!("a call has a bug") });
         calls.start_with_others(async move {

@@ -42,6 +42,10 @@ pub(super) struct RenewalAnswer {
 }
 
 /// What the store client handles next.
+#[allow(
+    clippy::large_enum_variant,
+    reason = "it is only returned, and a box would cost each message an allocation"
+)]
 pub(super) enum Next {
     Urgent(Urgent),
     Msg(StoreClientMsg),
