@@ -73,8 +73,11 @@ async fn join(calls: impl IntoIterator<Item = JoinHandle<()>>) {
 #[tokio::test(start_paused = true)]
 #[ignore = "takes long"]
 async fn waiters_are_served_in_order_without_idle_time_and_at_a_constant_cost() {
-    for (count, callers) in [(1, 50), (3, 50), (3, 500), (50, 50)] {
-        let (stage, journal) = (Stage::new(), Journal::default());
+    // A sleeper reads the head when it is woken, and only then begins to watch.
+    let cases =
+        [(1, 50, true, 5), (3, 50, true, 5), (3, 500, true, 5), (50, 50, false, 5), (50, 50, true, 9)];
+    for (count, callers, can_wake, requests_each) in cases {
+        let (stage, journal) = (Stage::waking(can_wake), Journal::default());
         let (nodes, mut calls) = (nodes(&stage, count).await, Vec::new());
         for who in 0..=callers {
             let node = &nodes[(who + who * who / 7) % count];
@@ -90,7 +93,10 @@ async fn waiters_are_served_in_order_without_idle_time_and_at_a_constant_cost() 
         }
         assert!(journal.times()[1..].windows(2).all(|two| two[1] - two[0] == 5 * MS), "{count} nodes");
         let requests = (stage.faults.total() - before) as usize;
-        assert!(requests <= 5 * callers, "{requests} requests for {callers} callers on {count} nodes");
+        assert!(
+            requests <= requests_each * callers,
+            "{requests} requests for {callers} callers on {count} nodes"
+        );
         sleep(MS).await;
         assert_eq!(stage.memory.candidates(&name_of("l")).await.unwrap(), [], "I11");
     }

@@ -164,9 +164,11 @@ async fn the_next_node_reads_the_roster_while_the_one_before_it_works() {
 /// The tests of each driver count the requests for these calls.
 #[tokio::test(start_paused = true)]
 #[ignore = "takes long"]
-async fn a_turn_among_many_nodes_costs_seven_calls_of_the_store() {
-    for nodes in [8, 32, 100] {
-        let stage = Stage::new();
+async fn a_turn_among_many_nodes_costs_seven_calls_of_the_store_or_nine_with_sleep() {
+    // An entry and its withdrawal, two reads of the roster, a watch, the grant and the release. A sleeper reads
+    // the roster once more, and the lease.
+    for (nodes, can_wake, calls_each) in [(8, true, 7), (32, false, 7), (100, false, 7), (32, true, 9)] {
+        let stage = Stage::waking(can_wake);
         stage.faults.everything(&Fault::Slow(MS));
         let mut callers = tokio::task::JoinSet::new();
         for at in 0..nodes {
@@ -180,8 +182,7 @@ async fn a_turn_among_many_nodes_costs_seven_calls_of_the_store() {
         let calls = stage.faults.total() - calls_before;
         let holds = stage.faults.count(Verb::Release) - holds_before;
         assert!(holds >= 99, "{nodes} nodes: {holds} holds");
-        // An entry and its withdrawal, two reads of the roster, a watch, the grant and the release.
-        assert!(calls <= 7 * (holds + 1), "{nodes} nodes: {calls} calls for {holds} holds");
+        assert!(calls <= calls_each * (holds + 1), "{nodes} nodes: {calls} calls for {holds} holds");
     }
 }
 

@@ -49,6 +49,13 @@ impl Stage {
         Self { clock, memory, store, faults, wall }
     }
 
+    /// A stage whose store lets waiters sleep only if `can_wake` is set. That of `new` always does.
+    pub(crate) fn waking(can_wake: bool) -> Self {
+        let stage = Self::new();
+        let (store, faults) = FaultyStore::new(super::metered::Metered::new(&stage).waking(can_wake).store());
+        Self { store, faults, ..stage }
+    }
+
     /// A node behind the faults.
     pub(crate) async fn node(&self, id: &str) -> Node {
         self.at(id, self.wall.clone()).await

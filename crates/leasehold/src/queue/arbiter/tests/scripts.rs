@@ -251,14 +251,27 @@ fn a_served_waiter_is_gone_although_the_roster_still_shows_it() {
 }
 
 #[test]
-fn only_the_grant_that_makes_us_first_causes_a_read_however_young_the_last_one_is() {
+fn only_a_grant_that_makes_us_first_or_overtakes_us_causes_a_read_however_young_the_last_one_is() {
     let mut script = Script::new(1, &[entry(1, 1), entry(2, 1), entry(ME, 1)]);
     script.join();
-    for (term, node, reads) in [(1, 1, 0), (2, 2, 1), (2, 2, 0), (3, 9, 0)] {
+    for (term, node, reads) in [(1, 1, 0), (2, 2, 1), (2, 2, 0), (3, 9, 1), (4, 9, 0)] {
         script.actions.clear();
         script.see(&held(term, &entry(node, 1), TTL));
         assert_eq!(script.count(Action::ReadRoster), reads, "term {term}");
     }
+}
+
+#[test]
+fn reads_after_being_overtaken_back_off_while_nobody_leaves() {
+    let mut script = Script::new(1, &[entry(1, 1), entry(2, 1), entry(ME, 1)]);
+    script.join();
+    script.actions.clear();
+    for term in 1..=1_000 {
+        script.run_until(10 * term);
+        script.see(&held(term, &entry(9, 1), TTL));
+    }
+    // Seven reads until the pause has grown to 2 s, and four after that.
+    assert_eq!(script.count(Action::ReadRoster), 11);
 }
 
 #[test]
