@@ -74,7 +74,7 @@ pub use machines::campaign::{Defeat, Obstacle};
 pub use memory::MemoryStore;
 pub use message::{Inbox, Message};
 #[doc(hidden)]
-pub use model::failure::WorkFailure;
+pub use model::{failure::WorkFailure, nonce::draw_together};
 pub use name::{LeaseName, NameError, ReplicaId, ResourceName};
 pub use name_set::NameSet;
 pub use note::{EncodeError, Note, NoteFault, NoteTooLarge, UnreadableNote};

@@ -5,7 +5,10 @@
 
 use crate::{
     client::{
-        floors::Floors, handle::StoreHandle, messenger::MessengerMsg, store_client::StoreClientMsg,
+        floors::Floors,
+        handle::StoreHandle,
+        messenger::MessengerMsg,
+        store_client::{StoreClientMsg, StoreClientRef},
         watcher::WatcherMsg,
     },
     observe::{
@@ -98,7 +101,7 @@ pub(crate) struct Shared {
     /// new holds.
     pub(crate) is_draining: watch::Sender<bool>,
     /// Sends requests about leases to the store.
-    pub(crate) store_client: ActorRef<StoreClientMsg>,
+    pub(crate) store_client: StoreClientRef,
     /// Watches leases for changes.
     pub(crate) watcher: ActorRef<WatcherMsg>,
     /// Exchanges messages with other replicas.
@@ -199,7 +202,7 @@ impl Context {
 
     /// Replaces the deadline of `alarm`.
     pub(crate) fn set_alarm(&self, alarm: &mut Alarm, at: Moment) {
-        alarm.set_on(&self.internal_runtime, at, self.until(at));
+        alarm.set_lazily(&self.internal_runtime, at, || self.until(at));
     }
 }
 

@@ -31,11 +31,13 @@
 //!
 //! These costs remain on purpose:
 //!
-//! * Each request passes through the store client, and has a task. A request must outlive its caller, and one
-//!   owner must be able to undo it.
+//! * Each request passes through the store client, and runs in another task. A request must outlive its caller,
+//!   and one owner must be able to undo it. Requests that are ready together share that task.
+//! * Even the shortest hold has a task, a holder and a renewer, so that there is one path through the rules.
 //! * Renewals are registered at once, because work that blocks its thread could hold up a later step.
 //! * Ids come from the system's random number generator. A generator in the process would repeat attempt ids
-//!   and versions after a fork, or in a restored virtual machine.
+//!   and versions after a fork, or in a restored virtual machine. Only the versions that one poll of a shared
+//!   task needs are drawn together.
 
 mod admission;
 mod contention;

@@ -7,7 +7,12 @@ use std::{error::Error, fmt, sync::Arc, time::Duration};
 ///
 /// [`is_unknown`](Self::is_unknown) says whether the operation may have taken effect all the same.
 #[derive(Clone, thiserror::Error)]
-pub struct StoreError {
+pub struct StoreError(Box<Details>);
+
+/// The fields of a [`StoreError`]. They are boxed, because each message and future that may carry an error
+/// would otherwise have room for them.
+#[derive(Clone)]
+struct Details {
     kind: StoreErrorKind,
     verb: Verb,
     store: Arc<str>,
@@ -241,8 +246,8 @@ pub enum Retry {
 /// ignored too.
 impl PartialEq for StoreError {
     fn eq(&self, other: &Self) -> bool {
-        (&self.kind, self.verb, &self.store, &self.lease)
-            == (&other.kind, other.verb, &other.store, &other.lease)
+        (&self.0.kind, self.0.verb, &self.0.store, &self.0.lease)
+            == (&other.0.kind, other.0.verb, &other.0.store, &other.0.lease)
     }
 }
 
@@ -255,13 +260,13 @@ impl StoreError {
     pub fn new(kind: StoreErrorKind, verb: Verb, store: impl Into<Arc<str>>) -> Self {
         use StoreErrorKind::{Other, TimedOut, Unreachable};
         let is_unknown = verb.writes() && matches!(kind, Unreachable | TimedOut(_) | Other);
-        Self { kind, verb, store: store.into(), lease: None, is_unknown, cause: None }
+        Self(Box::new(Details { kind, verb, store: store.into(), lease: None, is_unknown, cause: None }))
     }
 
     /// Sets whether the operation may have taken effect.
     #[must_use]
     pub const fn with_unknown(mut self, is_unknown: bool) -> Self {
-        self.is_unknown = is_unknown;
+        self.0.is_unknown = is_unknown;
         self
     }
 
@@ -269,57 +274,57 @@ impl StoreError {
     /// nothing. For a read, this is `false` unless [`with_unknown`](Self::with_unknown) has set it.
     #[must_use]
     pub const fn is_unknown(&self) -> bool {
-        self.is_unknown
+        self.0.is_unknown
     }
 
     /// Sets the lease that the operation concerned.
     #[must_use]
     pub fn on(mut self, lease: &LeaseName) -> Self {
-        self.lease = Some(lease.clone());
+        self.0.lease = Some(lease.clone());
         self
     }
 
     /// Attaches the cause. Its text must not contain a secret.
     #[must_use]
     pub fn because(mut self, cause: impl Error + Send + Sync + 'static) -> Self {
-        self.cause = Some(Arc::new(cause));
+        self.0.cause = Some(Arc::new(cause));
         self
     }
 
     /// Returns the error of the store's client, if there is one. `Display` already includes its text.
     #[must_use]
     pub fn cause(&self) -> Option<&(dyn Error + Send + Sync + 'static)> {
-        self.cause.as_deref()
+        self.0.cause.as_deref()
     }
 
     /// Returns why the operation failed.
     #[must_use]
     pub const fn kind(&self) -> &StoreErrorKind {
-        &self.kind
+        &self.0.kind
     }
 
     /// Returns the operation that failed.
     #[must_use]
     pub const fn verb(&self) -> Verb {
-        self.verb
+        self.0.verb
     }
 
     /// Returns the lease, if the operation concerned one.
     #[must_use]
     pub const fn lease(&self) -> Option<&LeaseName> {
-        self.lease.as_ref()
+        self.0.lease.as_ref()
     }
 
     /// Returns the store's address, without secrets.
     #[must_use]
     pub fn store(&self) -> &str {
-        &self.store
+        &self.0.store
     }
 
     /// Returns whether trying again can help.
     #[must_use]
     pub const fn retry(&self) -> Retry {
-        match self.kind {
+        match self.0.kind {
             StoreErrorKind::Unreachable
             | StoreErrorKind::TimedOut(_)
             | StoreErrorKind::Locked(_)
@@ -348,17 +353,17 @@ impl StoreError {
 
 impl fmt::Display for StoreError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}", self.verb.as_str())?;
-        if let Some(lease) = &self.lease {
+        write!(f, "{}", self.0.verb.as_str())?;
+        if let Some(lease) = &self.0.lease {
             write!(f, " of lease {lease}")?;
         }
-        write!(f, " on {}: {}", self.store, self.kind)?;
+        write!(f, " on {}: {}", self.0.store, self.0.kind)?;
         // The cause is part of the message, because errors are more often printed in one line than as a
         // chain.
-        if let Some(cause) = &self.cause {
-            f.write_str(&causes(&self.kind.to_string(), &**cause))?;
+        if let Some(cause) = &self.0.cause {
+            f.write_str(&causes(&self.0.kind.to_string(), &**cause))?;
         }
-        f.write_str(if self.is_unknown { " (it may have taken effect)" } else { "" })
+        f.write_str(if self.0.is_unknown { " (it may have taken effect)" } else { "" })
     }
 }
 

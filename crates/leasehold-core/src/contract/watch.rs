@@ -51,6 +51,7 @@ impl Scope {
 
 /// An event of a watch.
 #[derive(Debug, Clone, PartialEq)]
+#[allow(clippy::large_enum_variant, reason = "most events are states")]
 pub enum WatchEvent {
     /// The current state of one lease. It is sent for each existing lease when the watch starts, after each
     /// change, and after the subscription is restored. A reader that falls behind gets only the latest state.

@@ -40,7 +40,15 @@ impl Snapshot {
     /// Returns the state of a lease that has no entry.
     fn absent() -> Self {
         static NO_LEASE: LazyLock<Arc<Lease>> = LazyLock::new(Arc::default);
-        Self::new(NO_LEASE.clone(), None, Liveness::Expired)
+        let lease = NO_LEASE.clone();
+        // Only the age of a live entry matters.
+        Self {
+            lease,
+            version: None,
+            liveness: Liveness::Expired,
+            is_held_locally: false,
+            taken_at: Moment::ORIGIN,
+        }
     }
 
     /// Marks the lease as held by this process, which protects it from eviction.

@@ -194,10 +194,14 @@ impl Admission {
         }
     }
 
-    /// Records the end of an acquire request. `left` is set if its caller has given up meanwhile, with the
-    /// caller's lane and how long it had waited.
-    pub(super) fn on_acquire_done(&self, left: Option<(Lane, Duration)>) {
-        lock(&self.state).on_acquire_done(Instant::now(), left);
+    /// Records the end of an acquire request whose caller still waits.
+    pub(super) fn on_answer_used(&self) {
+        lock(&self.state).on_answer_used();
+    }
+
+    /// Records the end of an acquire request whose caller has given up in `lane`, after it had `waited`.
+    pub(super) fn on_answer_wasted(&self, lane: Lane, waited: Duration) {
+        lock(&self.state).on_answer_wasted(Instant::now(), lane, waited);
     }
 
     /// Returns how long recent acquire requests took.

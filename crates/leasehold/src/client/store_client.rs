@@ -1,8 +1,8 @@
 //! The store client, an actor that acquires, renews, releases and reads leases for a whole node.
 //!
 //! The actor outlives the holders and candidates that use it. The store may carry out a request whose caller
-//! was killed, and the store client then cleans up. Requests run in separate tasks and have timeouts, so the
-//! actor never waits for the store.
+//! was killed, and the store client then cleans up. Requests run in other tasks and have timeouts, so the
+//! actor never waits for the store. Messages that arrive together share a wake-up, and their requests a task.
 //!
 //! A *claim* is the store's record that this replica holds a lease, and a *tenure* is the state machine that
 //! schedules its renewals. An *attempt* is one try to acquire a lease, whose request may be repeated under
@@ -12,21 +12,21 @@ mod acquire;
 mod cleanup;
 mod in_flight;
 mod lasting_names;
+mod mailbox;
 mod release;
 mod renewal_meters;
 mod renewals;
 mod search;
 mod settle;
 mod tenure_id;
-mod urgent;
 
 pub(crate) use acquire::{AcquireCall, AcquireMode, Acquired};
 pub(crate) use cleanup::Leftover;
+pub(crate) use mailbox::StoreClientRef;
 pub(crate) use release::{PendingRelease, ReleaseRequest};
 pub(crate) use renewals::{LastSeen, RenewalEvent, RenewalJob};
 pub(crate) use tenure_id::TenureId;
 
-use super::admission::Class;
 use crate::{
     client::{
         admission::{Lane, UnsentRequest},
@@ -38,15 +38,15 @@ use crate::{
     stopped::WorstOutcome,
     support::reply::Reply,
 };
-use cleanup::Cleanup;
 use in_flight::InFlight;
 use lasting_names::LastingNames;
 use leasehold_core::{
     AttemptId, Clock, LeaseName, LeaseRecord, ReplicaId, StoreError, store::SharedRecord, tenure::Action,
 };
-use ractor::{Actor, ActorProcessingErr, ActorRef, SupervisionEvent};
+use mailbox::{Mailbox, Next};
+use ractor::{Actor, ActorCell, ActorProcessingErr, ActorRef, SpawnErr, SupervisionEvent};
 use std::{sync::Arc, time::Duration};
-use tokio::sync::watch;
+use tokio::{sync::watch, task::coop::consume_budget};
 
 /// The minimum timeout for a waiter's read of a lease. An election lowers it if its ttl is shorter.
 pub(crate) const READ_WITHIN: Duration = Duration::from_secs(5);
@@ -86,8 +86,8 @@ pub(crate) enum StoreClientMsg {
     Forget(TenureId),
     /// A claim may have been lost: renew it now to find out.
     Recheck(TenureId),
-    /// Wakes an idle store client for an [`Urgent`](urgent::Urgent) message.
-    Urgent,
+    /// Messages wait in the [`Mailbox`].
+    Wake,
     /// Send the due renewals.
     SendRenewals,
     /// Release a claim. If the store does not confirm that, retry in the background.
@@ -135,7 +135,7 @@ pub(crate) struct StoreClientArgs {
 
 /// What the tasks of all requests share.
 struct Shared {
-    client: ActorRef<StoreClientMsg>,
+    client: StoreClientRef,
     store: StoreHandle,
     /// The same store with a short timeout, for requests that are repeated.
     short_timeout_store: StoreHandle,
@@ -155,6 +155,10 @@ struct Shared {
 }
 
 impl Shared {
+    fn on_acquire_done(&self, attempt: AttemptId, acquired: Option<Acquired>) {
+        let _ = self.client.cast(StoreClientMsg::AcquireDone { attempt, acquired });
+    }
+
     fn clean_up(&self, leftover: Leftover) {
         let _ = self.client.cast(StoreClientMsg::CleanUp(Box::new(leftover)));
     }
@@ -166,7 +170,30 @@ impl Shared {
 }
 
 /// The actor that sends a node's lease requests. Its state and handlers are in [`InFlight`].
-pub(crate) struct StoreClient;
+pub(crate) struct StoreClient {
+    // It is not in the state, which may outlast the actor in a supervision event.
+    mailbox: Mailbox,
+}
+
+impl StoreClient {
+    /// Starts a store client as a child of `supervisor`.
+    pub(crate) async fn start(
+        args: StoreClientArgs,
+        watcher: ActorRef<WatcherMsg>,
+        supervisor: ActorCell,
+    ) -> Result<StoreClientRef, SpawnErr> {
+        let mailbox = Mailbox::default();
+        let client = Self { mailbox: mailbox.clone() };
+        let (actor, _) = Actor::spawn_linked(None, client, (args, watcher), supervisor).await?;
+        Ok(StoreClientRef::new(actor, mailbox))
+    }
+}
+
+impl Drop for StoreClient {
+    fn drop(&mut self) {
+        self.mailbox.close();
+    }
+}
 
 #[cfg_attr(feature = "async-trait", ractor::async_trait)]
 impl Actor for StoreClient {
@@ -179,7 +206,7 @@ impl Actor for StoreClient {
         me: ActorRef<StoreClientMsg>,
         (args, watcher): Self::Arguments,
     ) -> Result<InFlight, ActorProcessingErr> {
-        Ok(InFlight::new(me, args, watcher))
+        Ok(InFlight::new(StoreClientRef::new(me, self.mailbox.clone()), args, watcher))
     }
 
     async fn handle(
@@ -188,40 +215,17 @@ impl Actor for StoreClient {
         msg: StoreClientMsg,
         in_flight: &mut InFlight,
     ) -> Result<(), ActorProcessingErr> {
-        in_flight.handle_urgent();
-        match msg {
-            StoreClientMsg::Acquire { call, unsent, is_repeat, has_failed, done } => {
-                in_flight.acquire(call, unsent, is_repeat, has_failed, done);
+        in_flight.on(msg);
+        for _ in 0..self.mailbox.gather().await {
+            match self.mailbox.next() {
+                Some(Next::Urgent(msg)) => in_flight.on_urgent(msg),
+                Some(Next::Msg(msg)) => in_flight.on(msg),
+                None => break,
             }
-            StoreClientMsg::AcquireDone { attempt, acquired } => in_flight.on_acquire_done(attempt, acquired),
-            StoreClientMsg::Undo { name, attempt, ttl, caller } => in_flight.undo(name, attempt, ttl, caller),
-            StoreClientMsg::CleanUp(leftover) => in_flight.update_cleanup(|cleanup| cleanup.add(*leftover)),
-            StoreClientMsg::CleanupTried { number, outcome } => {
-                in_flight.update_cleanup(|cleanup| cleanup.on_tried(number, outcome));
-            }
-            StoreClientMsg::CleanupDue => in_flight.update_cleanup(Cleanup::on_timer),
-            StoreClientMsg::CleanupResumed => in_flight.update_cleanup(Cleanup::on_pause_end),
-            StoreClientMsg::StartRenewing { job, actions } => {
-                in_flight.update_renewals(|renewals| renewals.add(job, actions));
-            }
-            StoreClientMsg::Forget(id) => in_flight.update_renewals(|renewals| renewals.forget(id)),
-            StoreClientMsg::Recheck(id) => in_flight.update_renewals(|renewals| renewals.recheck(id)),
-            // `handle_urgent` above has already done the work.
-            StoreClientMsg::Urgent => {}
-            StoreClientMsg::SendRenewals => in_flight.send_renewals(),
-            StoreClientMsg::Release(request) => in_flight.release(request),
-            StoreClientMsg::Outranked { lease, replica } => in_flight.on_outranked(lease, replica),
-            StoreClientMsg::Inspect { name, within, done } => {
-                in_flight.inspect(name, within, Class::Ongoing, done);
-            }
-            StoreClientMsg::InspectForQueue { name, done } => {
-                in_flight.inspect(name, READ_WITHIN, Class::Hold, done);
-            }
-            StoreClientMsg::InspectAnew { name, done } => in_flight.inspect_anew(name, done),
-            StoreClientMsg::Inspected { name, answer } => in_flight.on_inspected(&name, &answer),
-            StoreClientMsg::Drained => in_flight.on_drained(),
-            StoreClientMsg::Close { done } => in_flight.close(done),
+            // A burst must not keep the thread from the tasks of renewals.
+            consume_budget().await;
         }
+        in_flight.start_requests();
         Ok(())
     }
 

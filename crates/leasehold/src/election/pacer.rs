@@ -5,9 +5,8 @@
 //! recover. So the limit is a congestion window: it grows with each prompt answer, and is halved by a late
 //! one.
 
-use crate::client::store_client::StoreClientMsg;
+use crate::client::store_client::{StoreClientMsg, StoreClientRef};
 use leasehold_core::{AttemptId, sync::lock};
-use ractor::ActorRef;
 use std::{
     collections::{HashMap, VecDeque},
     sync::{Arc, Mutex},
@@ -31,7 +30,7 @@ pub(crate) struct Pacer {
 
 #[derive(Debug)]
 struct State {
-    store_client: ActorRef<StoreClientMsg>,
+    store_client: StoreClientRef,
     /// How many requests may be in flight.
     window: usize,
     /// The lowest latency of the current burst. A burst begins when no request is in flight.
@@ -44,7 +43,7 @@ struct State {
 }
 
 impl Pacer {
-    pub(crate) fn new(store_client: ActorRef<StoreClientMsg>) -> Self {
+    pub(crate) fn new(store_client: StoreClientRef) -> Self {
         let state = State {
             store_client,
             window: INITIAL_WINDOW,

@@ -237,7 +237,7 @@ impl RenewerState {
     ) -> Result<(), ActorProcessingErr> {
         let args = &self.args;
         let seed = seed::of(args.term.claim.grant.claim().attempt);
-        let (tenure, initial_actions) =
+        let (tenure, mut actions) =
             Tenure::begin(args.timing, args.sent, args.remaining, args.ctx.now(), seed);
         let tenure = tenure.with_heartbeats(args.max_silence.unwrap_or_else(|| args.timing.ttl()));
 
@@ -249,10 +249,9 @@ impl RenewerState {
 
         let is_for_store_client =
             |action: &Action| matches!(action, Action::Renew { .. } | Action::WakeAt(_));
-        let (renewal_actions, other_actions) = initial_actions.into_iter().partition(is_for_store_client);
-        self.perform(other_actions)?;
+        self.perform(actions.extract_if(.., |action| !is_for_store_client(action)))?;
         self.check_trust()?;
-        self.start_renewals(tenure, renewal_actions)
+        self.start_renewals(tenure, actions)
     }
 
     /// Records that the renewer is alive, and handles a message. On an error, the renewer must end.
@@ -322,11 +321,11 @@ impl RenewerState {
 
     /// Reports the loss and ends the term. Always returns the error with which the renewer must end.
     fn end(&self, cause: LostCause) -> Result<(), ActorProcessingErr> {
-        self.perform(vec![Action::Announce(Standing::Lost { cause: cause.clone() }), Action::End(cause)])
+        self.perform([Action::Announce(Standing::Lost { cause: cause.clone() }), Action::End(cause)])
     }
 
     /// Carries out the actions. Returns [`Lost`] if one of them ends the term.
-    fn perform(&self, actions: Vec<Action>) -> Result<(), ActorProcessingErr> {
+    fn perform(&self, actions: impl IntoIterator<Item = Action>) -> Result<(), ActorProcessingErr> {
         let RenewerArgs { ctx, term, holder, .. } = &self.args;
         let claim = term.claim.grant.claim();
         for action in actions {

@@ -72,8 +72,9 @@ impl Holding {
     pub(super) fn new(inbox: &Inbox, args: HolderArgs, ticket: Option<Ticket>) -> Self {
         // The record of a shared lease does not list its holders, so they do not watch it. Their next renewal
         // detects a forced release.
-        let watch_at = (!args.term.is_shared()).then(|| inbox.ctx.now().after(WATCH_AFTER));
+        let is_watched = !args.term.is_shared();
         let mut holder = HeldTerm::new(inbox.callback(), Alarm::default(), args);
+        let watch_at = is_watched.then(|| holder.acquired_at.after(WATCH_AFTER));
         holder.ticket = ticket;
         Self { renewer: Renewer::None, holder, watch_at, is_release_answered: false }
     }

@@ -4,7 +4,7 @@ use super::children::Children;
 use crate::{
     client::{
         messenger::{Messenger, MessengerArgs, MessengerMsg},
-        store_client::{StoreClient, StoreClientArgs, StoreClientMsg},
+        store_client::{StoreClient, StoreClientArgs, StoreClientRef},
         watcher::{Watcher, WatcherMsg},
     },
     support::supervision::ended_child,
@@ -16,7 +16,7 @@ use ractor::{Actor, ActorId, ActorProcessingErr, ActorRef, RpcReplyPort, Supervi
 #[derive(Debug, Clone)]
 pub(crate) struct StoreActors {
     /// Acquires, renews and releases leases.
-    pub(crate) store_client: ActorRef<StoreClientMsg>,
+    pub(crate) store_client: StoreClientRef,
     /// Watches leases for changes.
     pub(crate) watcher: ActorRef<WatcherMsg>,
     /// Maintains the lists of waiters, and exchanges messages with other replicas.
@@ -25,7 +25,7 @@ pub(crate) struct StoreActors {
 
 impl StoreActors {
     fn contains(&self, id: ActorId) -> bool {
-        [self.store_client.get_id(), self.watcher.get_id(), self.messenger.get_id()].contains(&id)
+        [self.store_client.actor().get_id(), self.watcher.get_id(), self.messenger.get_id()].contains(&id)
     }
 }
 
@@ -70,11 +70,10 @@ impl Actor for Root {
     ) -> Result<(), ActorProcessingErr> {
         let RootArgs { client, replica, .. } = &state.args;
         let (watcher, _) = Actor::spawn_linked(None, Watcher, client.store.clone(), me.get_cell()).await?;
-        let client_args = (client.clone(), watcher.clone());
-        let (store_client, _) = Actor::spawn_linked(None, StoreClient, client_args, me.get_cell()).await?;
+        let store_client = StoreClient::start(client.clone(), watcher.clone(), me.get_cell()).await?;
         let messenger_args = MessengerArgs {
             store: client.store.clone(),
-            store_client: store_client.clone(),
+            store_client: store_client.actor().clone(),
             replica: replica.clone(),
         };
         let (messenger, _) = Actor::spawn_linked(None, Messenger, messenger_args, me.get_cell()).await?;

@@ -393,7 +393,8 @@ impl Traces {
     /// Opens the span of one request that renews `batch` leases. Only failed or slow renewals also get their
     /// own spans.
     pub(crate) fn renew_batch(&self, batch: usize) -> Span {
-        debug_span!("lease.renew.batch", batch = integer(batch))
+        // The store client runs in the span of whichever caller has woken it.
+        debug_span!(parent: None, "lease.renew.batch", batch = integer(batch))
     }
 
     /// Records a span for a renewal that failed or was slow. For all others, metrics suffice.
@@ -405,7 +406,7 @@ impl Traces {
         acquired_in: &TraceContext,
     ) {
         let span = fallible_span!(
-            "lease.renew", lease = %claim.name, replica = %claim.replica, fence = integer(claim.fence.get()),
+            parent: None, "lease.renew", lease = %claim.name, replica = %claim.replica, fence = integer(claim.fence.get()),
             outcome = answer.as_str(), took_ms = integer(took.as_millis()),
         );
         match answer {

@@ -52,6 +52,14 @@ impl<T: Copy + Ord> Alarm<T> {
         self.at = Some(at);
     }
 
+    /// Like [`Self::set_on`], but asks for the delay only if the alarm has a timer of its own.
+    pub(crate) fn set_lazily(&mut self, runtime: &Handle, at: T, delay: impl FnOnce() -> Duration) {
+        if self.callback.is_some() {
+            self.set_on(runtime, at, delay());
+        }
+        self.at = Some(at);
+    }
+
     /// Clears the deadline, and calls the callback when `trigger` completes. If there is no callback,
     /// `trigger` is dropped without being polled.
     pub(crate) fn ring_after(

@@ -318,12 +318,12 @@ impl State {
         self.fill_room(now);
     }
 
-    /// See [`Admission::on_acquire_done`](super::Admission::on_acquire_done).
-    pub(super) fn on_acquire_done(&mut self, now: Instant, left: Option<(Lane, Duration)>) {
-        let Some((lane, waited)) = left else {
-            self.waste_score = self.waste_score.saturating_sub(1);
-            return;
-        };
+    pub(super) const fn on_answer_used(&mut self) {
+        self.waste_score = self.waste_score.saturating_sub(1);
+    }
+
+    /// See [`Admission::on_answer_wasted`](super::Admission::on_answer_wasted).
+    pub(super) fn on_answer_wasted(&mut self, now: Instant, lane: Lane, waited: Duration) {
         // Only an election reports this lane, and it does not wait there.
         if lane != Lane::Retries {
             self.backlog.on_caller_left(lane, waited.min(MAX_PATIENCE));

@@ -8,9 +8,9 @@ use crate::{
     client::admission::Permit,
     observe::{failure::Failure, measurement::Measurement, spans::Traces},
 };
-use futures_util::future::join;
+use futures_util::future::{OptionFuture, join};
 use leasehold_core::{
-    Acquire, AcquireRequest, Fence, Moment, Renew, Renewal, TraceContext, forget, store::ShareMode,
+    Acquire, AcquireRequest, Fence, Granted, Moment, Renew, Renewal, TraceContext, forget, store::ShareMode,
 };
 use std::{pin::pin, sync::Arc, time::Duration};
 use tokio::sync::oneshot;
@@ -76,47 +76,22 @@ pub(crate) struct Acquired {
     pub(crate) trace: TraceContext,
 }
 
-/// Sends the request, and passes the answer to `done`. The answer is `None` if [`AcquireMode::IfNew`] found a
-/// free lease that was held before.
-pub(super) fn run(
-    shared: Arc<Shared>,
-    call: AcquireCall,
-    permit: Permit,
-    done: impl FnOnce(Option<Acquired>),
-) -> impl Future<Output = ()> {
-    forget::after(call.forget_after, send_call(shared, call, permit, done))
-}
-
-async fn send_call(
-    shared: Arc<Shared>,
-    AcquireCall { mut request, mode, within, forget_after }: AcquireCall,
-    permit: Permit,
-    done: impl FnOnce(Option<Acquired>),
-) {
-    let span = match &mode {
-        AcquireMode::Candidate { link } => shared.traces.acquire_for_election(&request, link),
-        _ => shared.traces.acquire(&request),
-    };
-    let span_context = shared.traces.of(&span);
-    if span_context.is_none() {
-        shared.traces.on_span_missing();
-    } else {
-        // The record stores the acquire's own context, so that a successor can link to it.
-        request.trace = span_context;
-    }
-    let is_lasting_hold = forget_after.is_none() && !matches!(mode, AcquireMode::Candidate { .. });
-    let task = AcquireTask { shared: &shared, request, within, span, is_lasting_hold };
-    let acquired = match mode {
-        AcquireMode::Plain | AcquireMode::Candidate { .. } => task.send(Precondition::None, permit).await,
-        AcquireMode::IfNew => task.send(Precondition::NeverHeld, permit).await,
-        AcquireMode::Shared(mode) => Some(task.share(mode, permit).await),
-        AcquireMode::After(release, reported_rx) => {
-            return Box::pin(task.send_after(*release, reported_rx, permit, done)).await;
-        }
-    };
-    // The span ends before the term begins.
-    drop(task);
-    done(acquired);
+/// Sends the request, and passes the answer to the store client. The answer is `None` if [`AcquireMode::IfNew`]
+/// found a free lease that was held before.
+pub(super) fn run(shared: Arc<Shared>, mut call: AcquireCall, permit: Permit) -> impl Future<Output = ()> {
+    // An `async fn` would keep two copies of `call`.
+    forget::after(call.forget_after, async move {
+        let task = AcquireTask::new(&shared, &mut call.request, &call.mode, call.within);
+        let acquired = match std::mem::take(&mut call.mode) {
+            AcquireMode::Plain | AcquireMode::Candidate { .. } => task.send(Precondition::None, permit).await,
+            AcquireMode::IfNew => task.send(Precondition::NeverHeld, permit).await,
+            AcquireMode::Shared(mode) => Some(Box::pin(task.share(mode, permit)).await),
+            AcquireMode::After(release, reported_rx) => {
+                return Box::pin(task.send_after(*release, reported_rx, permit)).await;
+            }
+        };
+        task.report(acquired);
+    })
 }
 
 /// What must be true of a free lease for an exclusive request to take it.
@@ -129,14 +104,43 @@ enum Precondition {
 /// An acquire request in progress, with its span.
 struct AcquireTask<'a> {
     shared: &'a Shared,
-    request: AcquireRequest,
+    request: &'a AcquireRequest,
     within: Duration,
     span: Span,
     /// Whether the request is that of a hold whose name stays in the store for ever.
     is_lasting_hold: bool,
 }
 
-impl AcquireTask<'_> {
+impl<'a> AcquireTask<'a> {
+    /// Opens the span. It must be called within [`forget::after`].
+    fn new(
+        shared: &'a Shared,
+        request: &'a mut AcquireRequest,
+        mode: &AcquireMode,
+        within: Duration,
+    ) -> Self {
+        let span = match mode {
+            AcquireMode::Candidate { link } => shared.traces.acquire_for_election(request, link),
+            _ => shared.traces.acquire(request),
+        };
+        let span_context = shared.traces.of(&span);
+        if span_context.is_none() {
+            shared.traces.on_span_missing();
+        } else {
+            // The record stores the acquire's own context, so that a successor can link to it.
+            request.trace = span_context;
+        }
+        let is_lasting_hold = forget::time().is_none() && !matches!(mode, AcquireMode::Candidate { .. });
+        Self { shared, request, within, span, is_lasting_hold }
+    }
+
+    /// Passes the answer to the store client.
+    fn report(self, acquired: Option<Acquired>) {
+        // The span ends before the term begins.
+        drop(self.span);
+        self.shared.on_acquire_done(self.request.attempt, acquired);
+    }
+
     /// Sends an exclusive request. Returns `None` if the precondition is not met.
     async fn send(&self, precondition: Precondition, permit: Permit) -> Option<Acquired> {
         let store = &self.shared.store;
@@ -144,9 +148,9 @@ impl AcquireTask<'_> {
         let answer = {
             let call = pin!(async {
                 if precondition == Precondition::NeverHeld {
-                    store.acquire_new(&self.request, self.within, permit).await
+                    store.acquire_new(self.request, self.within, permit).await
                 } else {
-                    Some(store.acquire(&self.request, self.within, permit).await)
+                    Some(store.acquire(self.request, self.within, permit).await)
                 }
             });
             call.instrument(self.span.clone()).await
@@ -165,26 +169,20 @@ impl AcquireTask<'_> {
         let answer = self
             .shared
             .store
-            .share(&self.request, mode, self.within, permit)
+            .share(self.request, mode, self.within, permit)
             .instrument(self.span.clone())
             .await;
         self.finish(sent, answer).await
     }
 
     /// Sends the request together with the previous caller's release, or after it if the two cannot be
-    /// combined. `done` is called only after `reported_rx` signals that the previous caller has emitted its
+    /// combined. The answer is reported only after `reported_rx` signals that the previous caller has emitted its
     /// events.
-    async fn send_after(
-        self,
-        release: PendingRelease,
-        reported_rx: oneshot::Receiver<()>,
-        permit: Permit,
-        done: impl FnOnce(Option<Acquired>),
-    ) {
+    async fn send_after(self, release: PendingRelease, reported_rx: oneshot::Receiver<()>, permit: Permit) {
         let mut release = ReleaseTask::new(self.shared, release.into_request());
         let sent = self.shared.clock.now();
         let (release_answer, answer) =
-            release.send_with(&self.request, permit).instrument(self.span.clone()).await;
+            release.send_with(self.request, permit).instrument(self.span.clone()).await;
         let acquire = async {
             let _ = reported_rx.await;
             let acquired = match answer {
@@ -195,43 +193,48 @@ impl AcquireTask<'_> {
                     self.send(Precondition::None, permit).await
                 }
             };
-            drop(self);
-            done(acquired);
+            self.report(acquired);
         };
-        join(release.finish(release_answer), acquire).await;
+        join(OptionFuture::from(release.finish(release_answer)), acquire).await;
     }
 
     /// Renews a grant that was slow to arrive, and records the answer in the span and the metrics.
-    async fn finish(&self, mut sent: Moment, mut answer: Acquire) -> Acquired {
-        if self.is_lasting_hold {
-            self.shared.lasting_names.count(&answer);
-        }
-        let Self { shared: Shared { store, clock, meters, traces, .. }, request, span, .. } = self;
-        let outcome = answer.as_str();
-        let took = clock.now().since(sent);
-
-        // A grant is valid from when its request was sent, so a slow one may run out before its first regular
-        // renewal. Renew it now, unless the store is local, which a time limit of zero indicates.
-        let is_slow = took > SLOW_GRANT.max(request.ttl / 3);
-        if let Acquire::Granted(granted) = &mut answer
-            && is_slow
-            && !store.time_limit().is_zero()
-        {
-            let renewal_sent = clock.now();
-            let ttl = request.ttl;
-            let renewal = [Renewal { claim: granted.claim.clone(), ttl }];
-            let renew_answers = Box::pin(store.renew(&renewal, ttl / 3).instrument(span.clone())).await;
-            // If the renewal fails, the grant keeps its original deadline.
-            if let [Renew::Renewed { remaining }] = &renew_answers[..] {
-                sent = renewal_sent;
-                granted.remaining = *remaining;
+    #[allow(clippy::manual_async_fn, reason = "an `async fn` would keep two copies of `answer`")]
+    fn finish(&self, mut sent: Moment, mut answer: Acquire) -> impl Future<Output = Acquired> {
+        async move {
+            if self.is_lasting_hold {
+                self.shared.lasting_names.count(&answer);
             }
-        }
+            let Self { shared: Shared { store, clock, meters, traces, .. }, request, span, .. } = self;
+            let took = clock.now().since(sent);
 
-        span.in_scope(|| meters.record(&Measurement::Acquire { lease: &request.name, outcome, took }));
-        span.record("outcome", outcome);
-        record_details(span, traces, &answer);
-        Acquired { sent, answer, trace: request.trace.clone() }
+            // A grant is valid from when its request was sent, so a slow one may run out before its first
+            // regular renewal. Renew it now, unless the store is local, which a time limit of zero indicates.
+            let is_slow = took > SLOW_GRANT.max(request.ttl / 3);
+            if let Acquire::Granted(granted) = &mut answer
+                && is_slow
+                && !store.time_limit().is_zero()
+            {
+                Box::pin(self.renew(&mut sent, granted).instrument(span.clone())).await;
+            }
+
+            let outcome = answer.as_str();
+            span.in_scope(|| meters.record(&Measurement::Acquire { lease: &request.name, outcome, took }));
+            span.record("outcome", outcome);
+            record_details(span, traces, &answer);
+            Acquired { sent, answer, trace: request.trace.clone() }
+        }
+    }
+
+    /// Renews a grant. If that fails, the grant keeps its original deadline.
+    async fn renew(&self, sent: &mut Moment, granted: &mut Granted) {
+        let renewal_sent = self.shared.clock.now();
+        let ttl = self.request.ttl;
+        let renewal = [Renewal { claim: granted.claim.clone(), ttl }];
+        if let [Renew::Renewed { remaining }] = &self.shared.store.renew(&renewal, ttl / 3).await[..] {
+            *sent = renewal_sent;
+            granted.remaining = *remaining;
+        }
     }
 }
 

@@ -1,16 +1,18 @@
-//! The state of the store client, and its message handlers. Each request runs in its own task.
+//! The state of the store client, and its message handlers. The acquire requests and releases that are
+//! ready together share a task, and each other request has its own.
 //!
 //! An *attempt* is one try to acquire a lease, whose request may be repeated under the same id. If it is
 //! granted, the store records a *claim*. To *undo* an attempt is to release any claim that it has left.
 
 use super::{
-    AcquireCall, AcquireMode, Acquired, ReleaseRequest, Shared, StoreClientArgs, StoreClientMsg, acquire,
+    AcquireCall, AcquireMode, Acquired, READ_WITHIN, Shared, StoreClientArgs, StoreClientMsg, StoreClientRef,
+    acquire,
     cleanup::{Cleanup, Leftover},
     lasting_names::LastingNames,
+    mailbox::{RenewalAnswer, Urgent},
     release,
     renewals::{DueRenewal, Renewals, end_of_trust},
     settle::{self, MIN_TIMEOUT},
-    urgent::{self, RenewalAnswer, Urgent, UrgentSender},
 };
 use crate::{
     client::{
@@ -27,7 +29,7 @@ use leasehold_core::{
 };
 use ractor::ActorRef;
 use std::{collections::HashMap, sync::Arc, time::Duration};
-use tokio::sync::{mpsc::UnboundedReceiver, oneshot, watch};
+use tokio::sync::{oneshot, watch};
 use tracing::Instrument;
 
 /// The largest number of renewals in one request.
@@ -38,7 +40,7 @@ const ANSWER_MARGIN: Duration = Duration::from_millis(250);
 
 /// The store client's requests in progress, and its schedule of renewals.
 pub(crate) struct InFlight {
-    me: ActorRef<StoreClientMsg>,
+    me: StoreClientRef,
     shared: Arc<Shared>,
     watcher: ActorRef<WatcherMsg>,
     /// The tasks of the requests.
@@ -52,8 +54,6 @@ pub(crate) struct InFlight {
     /// The limit of admission that the meters know, or `None` if there are no meters.
     reported_limit: Option<i64>,
     renewals: Renewals,
-    urgent_rx: UnboundedReceiver<Urgent>,
-    urgent_tx: UrgentSender,
     /// The callers that wait for each record.
     inspecting: HashMap<LeaseName, Vec<Reply<Result<LeaseRecord, StoreError>>>>,
     /// The callers of `Close`. Each is told whether every acquire request has ended.
@@ -84,13 +84,8 @@ enum AnswerRecipient {
 }
 
 impl InFlight {
-    pub(super) fn new(
-        me: ActorRef<StoreClientMsg>,
-        args: StoreClientArgs,
-        watcher: ActorRef<WatcherMsg>,
-    ) -> Self {
-        let (urgent_tx, urgent_rx) = urgent::channel(me.clone());
-        let renewals = Renewals::new(urgent_tx.clone(), &args);
+    pub(super) fn new(me: StoreClientRef, args: StoreClientArgs, watcher: ActorRef<WatcherMsg>) -> Self {
+        let renewals = Renewals::new(me.clone(), &args);
         let short_timeout_store = args.store.with_min_limit(MIN_TIMEOUT);
         let shared = Shared {
             client: me.clone(),
@@ -117,15 +112,57 @@ impl InFlight {
             acquiring: HashMap::new(),
             reported_limit: args.is_metered.then_some(0),
             renewals,
-            urgent_rx,
-            urgent_tx,
             inspecting: HashMap::new(),
             close_replies: Vec::new(),
         }
     }
 
+    /// Handles a message. The requests that it leads to may wait for [`Self::start_requests`].
+    pub(super) fn on(&mut self, msg: StoreClientMsg) {
+        match msg {
+            StoreClientMsg::Acquire { call, unsent, is_repeat, has_failed, done } => {
+                self.acquire(call, unsent, is_repeat, has_failed, done);
+            }
+            StoreClientMsg::AcquireDone { attempt, acquired } => self.on_acquire_done(attempt, acquired),
+            StoreClientMsg::Undo { name, attempt, ttl, caller } => self.undo(name, attempt, ttl, caller),
+            StoreClientMsg::CleanUp(leftover) => self.update_cleanup(|cleanup| cleanup.add(*leftover)),
+            StoreClientMsg::CleanupTried { number, outcome } => {
+                self.update_cleanup(|cleanup| cleanup.on_tried(number, outcome));
+            }
+            StoreClientMsg::CleanupDue => self.update_cleanup(Cleanup::on_timer),
+            StoreClientMsg::CleanupResumed => self.update_cleanup(Cleanup::on_pause_end),
+            StoreClientMsg::StartRenewing { job, actions } => {
+                self.update_renewals(|renewals| renewals.add(job, actions));
+            }
+            StoreClientMsg::Forget(id) => self.update_renewals(|renewals| renewals.forget(id)),
+            StoreClientMsg::Recheck(id) => self.update_renewals(|renewals| renewals.recheck(id)),
+            // The actor empties its mailbox after each message of ractor.
+            StoreClientMsg::Wake => {}
+            StoreClientMsg::SendRenewals => self.send_renewals(),
+            StoreClientMsg::Release(request) => {
+                self.calls.start_with_others(release::run(self.shared.clone(), request));
+            }
+            StoreClientMsg::Outranked { lease, replica } => self.on_outranked(lease, replica),
+            StoreClientMsg::Inspect { name, within, done } => {
+                self.inspect(name, within, Class::Ongoing, done);
+            }
+            StoreClientMsg::InspectForQueue { name, done } => {
+                self.inspect(name, READ_WITHIN, Class::Hold, done);
+            }
+            StoreClientMsg::InspectAnew { name, done } => self.inspect_anew(name, done),
+            StoreClientMsg::Inspected { name, answer } => self.on_inspected(&name, &answer),
+            StoreClientMsg::Drained => self.on_drained(),
+            StoreClientMsg::Close { done } => self.close(done),
+        }
+    }
+
+    /// Starts the requests that have waited for others with which to share their task.
+    pub(super) fn start_requests(&mut self) {
+        self.calls.flush();
+    }
+
     /// Sends an acquire request, as soon as it has its permit.
-    pub(super) fn acquire(
+    fn acquire(
         &mut self,
         mut call: AcquireCall,
         mut unsent: Option<UnsentRequest>,
@@ -148,8 +185,6 @@ impl InFlight {
             recipient: AnswerRecipient::Caller(done),
         };
         let shared = self.shared.clone();
-        let me = self.me.clone();
-        let done = move |acquired| drop(me.cast(StoreClientMsg::AcquireDone { attempt, acquired }));
 
         // A retry needs a turn, and must not stand in its own way.
         if class == Class::Retry {
@@ -157,7 +192,7 @@ impl InFlight {
         }
         if let Some(permit) = shared.store.admission().try_permit(class) {
             drop(unsent);
-            self.spawn(acquire::run(shared, call, permit, done));
+            self.calls.start_with_others(acquire::run(shared, call, permit));
         } else {
             let (cancel_tx, cancel_rx) = oneshot::channel();
             pending.cancel_tx = Some(cancel_tx);
@@ -175,11 +210,12 @@ impl InFlight {
                 match permit {
                     Ok((permit, time_left)) => {
                         call.within = time_left;
-                        Box::pin(acquire::run(shared, call, permit, done)).await;
+                        Box::pin(acquire::run(shared, call, permit)).await;
                     }
                     Err(error) => {
                         let answer = Acquire::Refused(error.on(&call.request.name).with_unknown(false));
-                        done(Some(Acquired { sent: queued_at, answer, trace: call.request.trace }));
+                        let acquired = Acquired { sent: queued_at, answer, trace: call.request.trace };
+                        shared.on_acquire_done(attempt, Some(acquired));
                     }
                 }
             });
@@ -189,7 +225,7 @@ impl InFlight {
 
     /// Passes the answer of an acquire to its caller, or cleans up if the attempt was undone meanwhile. Also
     /// tells admission control whether the caller was still waiting.
-    pub(super) fn on_acquire_done(&mut self, attempt: AttemptId, acquired: Option<Acquired>) {
+    fn on_acquire_done(&mut self, attempt: AttemptId, acquired: Option<Acquired>) {
         let Some(PendingAcquire { name, ttl, is_repeat, recipient, .. }) = self.acquiring.remove(&attempt)
         else {
             return;
@@ -200,11 +236,11 @@ impl InFlight {
         let admission = self.shared.store.admission();
         let search = match recipient {
             AnswerRecipient::Caller(done) => {
-                admission.on_acquire_done(None);
+                admission.on_answer_used();
                 return done.send(acquired);
             }
-            AnswerRecipient::Undo { caller, search } => {
-                admission.on_acquire_done(Some(caller));
+            AnswerRecipient::Undo { caller: (lane, waited), search } => {
+                admission.on_answer_wasted(lane, waited);
                 search
             }
         };
@@ -228,13 +264,7 @@ impl InFlight {
     }
 
     /// Undoes an attempt: drops its request if that is unsent, and releases any claim in the background.
-    pub(super) fn undo(
-        &mut self,
-        name: LeaseName,
-        attempt: AttemptId,
-        ttl: Duration,
-        caller: (Lane, Duration),
-    ) {
+    fn undo(&mut self, name: LeaseName, attempt: AttemptId, ttl: Duration, caller: (Lane, Duration)) {
         match self.acquiring.get_mut(&attempt) {
             Some(pending) => {
                 let delay = ANSWER_MARGIN + self.shared.store.admission().latency() * 2;
@@ -249,7 +279,7 @@ impl InFlight {
     }
 
     /// Applies `update` to the clean-up, and starts the tries that are due.
-    pub(super) fn update_cleanup(&mut self, update: impl FnOnce(&mut Cleanup)) {
+    fn update_cleanup(&mut self, update: impl FnOnce(&mut Cleanup)) {
         update(&mut self.cleanup);
         self.cleanup.advance(&mut self.calls);
         if !self.close_replies.is_empty() {
@@ -267,18 +297,16 @@ impl InFlight {
 
     /// Handles the renewal timer and the answers to renewals, which take priority over the mailbox. Sends the
     /// renewals that become due as a result.
-    pub(super) fn handle_urgent(&mut self) {
-        while let Ok(msg) = self.urgent_rx.try_recv() {
-            match msg {
-                Urgent::RenewalsDue => self.renewals.wake(),
-                Urgent::RenewalsAnswered(answers) => self.renewals.on_answers(answers),
-            }
-            self.send_renewals();
+    pub(super) fn on_urgent(&mut self, msg: Urgent) {
+        match msg {
+            Urgent::RenewalsDue => self.renewals.wake(),
+            Urgent::RenewalsAnswered(answers) => self.renewals.on_answers(answers),
         }
+        self.send_renewals();
     }
 
     /// Applies `update` to the renewals, and schedules the sending of those that have become due.
-    pub(super) fn update_renewals(&mut self, update: impl FnOnce(&mut Renewals)) {
+    fn update_renewals(&mut self, update: impl FnOnce(&mut Renewals)) {
         let was_due = self.renewals.is_due();
         update(&mut self.renewals);
         if self.renewals.is_due() && !was_due {
@@ -289,7 +317,7 @@ impl InFlight {
     }
 
     /// Sends the due renewals, in batches of at most [`MAX_BATCH`].
-    pub(super) fn send_renewals(&mut self) {
+    fn send_renewals(&mut self) {
         let mut due = self.renewals.take_due().into_iter();
         while due.len() > 0 {
             self.send_batch(due.by_ref().take(MAX_BATCH).collect());
@@ -298,7 +326,7 @@ impl InFlight {
 
     fn send_batch(&mut self, batch: Vec<DueRenewal>) {
         let store = self.shared.store.clone();
-        let urgent_tx = self.urgent_tx.clone();
+        let me = self.me.clone();
         let span = self.shared.traces.renew_batch(batch.len());
         let give_up = end_of_trust(&batch, self.shared.is_closing.subscribe());
         self.spawn(
@@ -313,26 +341,22 @@ impl InFlight {
                     .into_iter()
                     .zip(answers)
                     .map(|((id, sent), answer)| RenewalAnswer { id, sent, answer });
-                urgent_tx.send(Urgent::RenewalsAnswered(results.collect()));
+                me.cast_urgent(Urgent::RenewalsAnswered(results.collect()));
             }
             .instrument(span),
         );
     }
 
-    pub(super) fn release(&mut self, request: ReleaseRequest) {
-        self.spawn(release::run(self.shared.clone(), request));
-    }
-
     /// Raises the store's fencing counter to the highest known token, after a resource has refused the token
     /// of a term of `lease`.
-    pub(super) fn on_outranked(&mut self, lease: LeaseName, replica: ReplicaId) {
+    fn on_outranked(&mut self, lease: LeaseName, replica: ReplicaId) {
         let Some(floor) = self.shared.floors.get(&lease) else { return };
         let shared = self.shared.clone();
         self.spawn(async move { settle::raise_counter(&shared, lease, replica, floor).await });
     }
 
     /// Reads a lease. If such a read is already in flight, shares its answer and its timeout instead.
-    pub(super) fn inspect(
+    fn inspect(
         &mut self,
         name: LeaseName,
         within: Duration,
@@ -355,12 +379,12 @@ impl InFlight {
     }
 
     /// Reads a lease with its sharers, without reusing a read in flight.
-    pub(super) fn inspect_anew(&mut self, name: LeaseName, done: Reply<Result<SharedRecord, StoreError>>) {
+    fn inspect_anew(&mut self, name: LeaseName, done: Reply<Result<SharedRecord, StoreError>>) {
         let store = self.shared.short_timeout_store.with_class(Class::Hold);
         self.reads.start(async move { done.send(store.inspect_shared(&name).await) });
     }
 
-    pub(super) fn on_inspected(&mut self, name: &LeaseName, answer: &Result<LeaseRecord, StoreError>) {
+    fn on_inspected(&mut self, name: &LeaseName, answer: &Result<LeaseRecord, StoreError>) {
         let callers = self.inspecting.remove(name).unwrap_or_default();
         for done in callers {
             done.send(answer.clone());
@@ -376,7 +400,7 @@ impl InFlight {
         self.calls.start(call);
     }
 
-    pub(super) fn on_drained(&mut self) {
+    fn on_drained(&mut self) {
         self.calls.on_drained();
         self.reply_if_closed();
     }
@@ -396,7 +420,7 @@ impl InFlight {
         }
     }
 
-    pub(super) fn close(&mut self, done: Reply<bool>) {
+    fn close(&mut self, done: Reply<bool>) {
         self.close_replies.push(done);
         self.reads.abort();
         self.inspecting.clear();

@@ -2,16 +2,16 @@
 //!
 //! A release ends a *claim*, the store's record that this replica holds a lease.
 
-use super::{Shared, StoreClientMsg, cleanup::Leftover, settle};
+use super::{Shared, StoreClientMsg, StoreClientRef, cleanup::Leftover, settle};
 use crate::{
     client::{admission::Permit, handle::StoreHandle},
     observe::failure::Failure,
     support::reply::Reply,
 };
 use leasehold_core::{
-    Acquire, AcquireRequest, Claim, Fence, Release, ReleaseOptions, StoreError, StoreErrorKind, Verb,
+    Acquire, AcquireRequest, BoxFuture, Claim, Fence, Release, ReleaseOptions, StoreError, StoreErrorKind,
+    Verb,
 };
-use ractor::ActorRef;
 use std::{pin::pin, sync::Arc, time::Duration};
 use tokio::time::Instant;
 use tracing::{Instrument, Span};
@@ -31,31 +31,26 @@ pub(crate) struct ReleaseRequest {
 
 impl ReleaseRequest {
     /// Passes the request to the store client. If that has stopped, answers the request with a refusal.
-    pub(crate) fn send(self, client: &ActorRef<StoreClientMsg>, store: &StoreHandle) {
-        if let Err(ractor::MessagingErr::SendErr(StoreClientMsg::Release(request))) =
-            client.cast(StoreClientMsg::Release(self))
-        {
+    pub(crate) fn send(self, client: &StoreClientRef, store: &StoreHandle) {
+        if client.has_ended() {
             let error = StoreError::new(StoreErrorKind::Closed, Verb::Release, store.address());
-            request.done.send(Release::Refused(error));
+            return self.done.send(Release::Refused(error));
         }
+        let _ = client.cast(StoreClientMsg::Release(self));
     }
 }
 
 /// A release that the next caller sends with its own request. If that caller drops it, it is sent alone.
 #[derive(Debug)]
 pub(crate) struct PendingRelease {
-    client: ActorRef<StoreClientMsg>,
+    client: StoreClientRef,
     store: StoreHandle,
     /// `None` once the request has been taken, so that `drop` does not send it again.
     request: Option<ReleaseRequest>,
 }
 
 impl PendingRelease {
-    pub(crate) const fn new(
-        client: ActorRef<StoreClientMsg>,
-        store: StoreHandle,
-        request: ReleaseRequest,
-    ) -> Self {
+    pub(crate) const fn new(client: StoreClientRef, store: StoreHandle, request: ReleaseRequest) -> Self {
         Self { client, store, request: Some(request) }
     }
 
@@ -82,7 +77,9 @@ impl Drop for PendingRelease {
 pub(super) async fn run(shared: Arc<Shared>, request: ReleaseRequest) {
     let mut task = ReleaseTask::new(&shared, request);
     let answer = task.send(None).await;
-    task.finish(answer).await;
+    if let Some(raising) = task.finish(answer) {
+        raising.await;
+    }
 }
 
 /// A release in progress, with its span.
@@ -109,7 +106,7 @@ impl<'a> ReleaseTask<'a> {
     }
 
     /// Sends the release alone. `earlier_error` is from an earlier request that may have released the claim.
-    async fn send(&mut self, earlier_error: Option<Box<StoreError>>) -> Release {
+    async fn send(&mut self, earlier_error: Option<StoreError>) -> Release {
         let ReleaseRequest { claim, options, within, .. } = &self.request;
         let time_left = within.saturating_sub(self.started_at.elapsed());
         // The future is large, so it is pinned and not copied into its wrapper.
@@ -136,17 +133,15 @@ impl<'a> ReleaseTask<'a> {
         match answers {
             // Find out the outcome before the next term begins. The record names only the previous term, so
             // the end of the next one would erase the evidence.
-            Some((Release::Unknown(error), acquire)) => {
-                (self.send(Some(Box::new(error))).await, Some(acquire))
-            }
+            Some((Release::Unknown(error), acquire)) => (self.send(Some(error)).await, Some(acquire)),
             Some((release, acquire)) => (release, Some(acquire)),
             None => (self.send(None).await, None),
         }
     }
 
-    /// Answers the holder. Then leaves an unconfirmed release to the clean-up, or else raises the store's
-    /// counter to `floor`.
-    pub(super) async fn finish(self, answer: Release) {
+    /// Answers the holder. Then leaves an unconfirmed release to the clean-up, or else returns what raises
+    /// the store's counter to `floor`.
+    pub(super) fn finish(self, answer: Release) -> Option<BoxFuture<'a, ()>> {
         let Self { shared, request, started_at, floor, span } = self;
         let ReleaseRequest { claim, options, ttl, done, .. } = request;
         span.record("outcome", answer.as_str());
@@ -162,13 +157,12 @@ impl<'a> ReleaseTask<'a> {
         if let Some(error) = failure {
             // This comes first, so that a shutdown which follows the answer finds the release.
             shared.clean_up(Leftover::release(claim, options, floor, error, started_at + ttl));
-            return done.send(answer);
+            done.send(answer);
+            return None;
         }
         done.send(answer);
         // If the claim was already over, its release has not raised the counter. The rare step is boxed,
         // because a task reserves memory for its largest future.
-        if let Some(floor) = floor {
-            Box::pin(settle::raise_counter(shared, claim.name, claim.replica, floor)).await;
-        }
+        Some(Box::pin(settle::raise_counter(shared, claim.name, claim.replica, floor?)))
     }
 }

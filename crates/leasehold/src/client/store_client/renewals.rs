@@ -8,10 +8,10 @@
 //! margin, counted from when the last successful renewal was sent.
 
 use super::{
-    StoreClientArgs,
+    StoreClientArgs, StoreClientRef,
+    mailbox::{RenewalAnswer, Urgent},
     renewal_meters::{RenewalMeters, RenewalSample},
     tenure_id::TenureId,
-    urgent::{RenewalAnswer, Urgent, UrgentSender},
 };
 use crate::{
     observe::{probe::Probe, spans::Traces, telemetry},
@@ -167,7 +167,7 @@ struct TrackedClaim {
 }
 
 impl Renewals {
-    pub(super) fn new(urgent: UrgentSender, args: &StoreClientArgs) -> Self {
+    pub(super) fn new(client: StoreClientRef, args: &StoreClientArgs) -> Self {
         Self {
             clock: args.clock.clone(),
             meters: args.is_metered.then(|| RenewalMeters::new(args.meters.clone())),
@@ -175,7 +175,7 @@ impl Renewals {
             claims: HashMap::new(),
             agenda: Agenda::default(),
             last_sequence: 0,
-            alarm: Alarm::with_callback(move || urgent.send(Urgent::RenewalsDue)),
+            alarm: Alarm::with_callback(move || client.cast_urgent(Urgent::RenewalsDue)),
         }
     }
 

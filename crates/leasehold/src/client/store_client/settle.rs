@@ -63,15 +63,15 @@ pub(super) async fn release(
     options: &ReleaseOptions,
     floor: Option<Fence>,
     within: Duration,
-    mut earlier_error: Option<Box<StoreError>>,
+    mut earlier_error: Option<StoreError>,
 ) -> Release {
     let started_at = Instant::now();
     let deadline = started_at + within;
     let retry_until = started_at + within.min(MAX_RETRY_PERIOD);
     let mut backoff = Backoff::new(INITIAL_BACKOFF, MAX_BACKOFF, seed::of(claim.attempt));
     let store = &shared.short_timeout_store;
+    let mut time_left = within;
     loop {
-        let time_left = deadline.saturating_duration_since(Instant::now());
         let sender = if earlier_error.is_some() { shared.store_for_retry() } else { store };
         let error = match sender.release(claim, options, floor, time_left).await {
             Release::NotHolder(answer) => match earlier_error {
@@ -79,7 +79,7 @@ pub(super) async fn release(
                 // An earlier request, whose answer was lost, may have released the claim.
                 // The rare step is boxed, because a task reserves memory for its largest future.
                 Some(error) => {
-                    return Box::pin(resolve_lost_release(store, claim, answer, *error, time_left)).await;
+                    return Box::pin(resolve_lost_release(store, claim, answer, error, time_left)).await;
                 }
             },
             Release::Released => return Release::Released,
@@ -96,7 +96,8 @@ pub(super) async fn release(
             telemetry::release_failed(store.incidents(), claim, &error);
             return Release::Unknown(error);
         }
-        earlier_error = Some(Box::new(error));
+        earlier_error = Some(error);
         sleep(delay).await;
+        time_left = deadline.saturating_duration_since(Instant::now());
     }
 }

@@ -165,8 +165,11 @@ impl HeldTerm {
         if self.machine.phase() != Phase::Working || self.machine.handoff().is_some() {
             return false;
         }
-        self.stop_request =
-            Some(StopRequest { by: ask.by.clone(), reason: ask.reason.clone(), cause: LostCause::Released });
+        self.stop_request = Some(Box::new(StopRequest {
+            by: ask.by.clone(),
+            reason: ask.reason.clone(),
+            cause: LostCause::Released,
+        }));
         let observers = HandoffObservers::new(&self.ctx, self.claim(), id, ask);
         // The following steps belong to the handoff's trace, on this replica and at the successor.
         if !observers.trace.is_none() {

@@ -57,11 +57,11 @@ impl HeldTerm {
         };
         self.warn_of_guard("a guard is still held, so this replica steps down only once it holds none");
         self.term.work.guards.drain();
-        self.stop_request = Some(StopRequest {
+        self.stop_request = Some(Box::new(StopRequest {
             by: departure.by.clone(),
             reason: departure.reason.clone(),
             cause: LostCause::Released,
-        });
+        }));
 
         // Rounds that overlap leave no moment without a guard, unless they are asked to stop again.
         let within = departure.plan.work_until - departure.plan.since;

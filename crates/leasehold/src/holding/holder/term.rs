@@ -53,7 +53,7 @@ pub(crate) struct HeldTerm {
     pub(super) ctx: Context,
     pub(super) settings: Settings,
     pub(super) term: Term,
-    pub(super) acquired_at: Moment,
+    pub(crate) acquired_at: Moment,
     /// When the granted request was sent.
     requested_at: Moment,
     /// The remaining ttl that the store reported with the grant.
@@ -75,7 +75,7 @@ pub(crate) struct HeldTerm {
     renewer: Option<Callback<RenewerCommand>>,
     pub(super) worker: HeldWorker,
     pub(super) late_guards: LateGuards,
-    pub(super) stop_request: Option<StopRequest>,
+    pub(super) stop_request: Option<Box<StopRequest>>,
     /// The trace of the request to end the term, which the release belongs to.
     pub(super) stop_trace: TraceContext,
     /// Why the term is over, once that is decided.
@@ -494,11 +494,11 @@ impl HeldTerm {
     fn on_last_call(&mut self, within: Duration) {
         if self.machine.phase() == Phase::Working {
             // However the worker reacts, this term ends because its renewals failed.
-            self.stop_request = Some(StopRequest {
+            self.stop_request = Some(Box::new(StopRequest {
                 by: "the end of trust".into(),
                 reason: "renewals fail".into(),
                 cause: LostCause::LastCall,
-            });
+            }));
             self.step(Event::Leave { within });
         }
     }
@@ -506,7 +506,8 @@ impl HeldTerm {
     /// Ends the term of a hold, giving the worker `within` to stop. `by` names the requester, and is reported
     /// along with `reason`.
     pub(crate) fn stop(&mut self, within: Duration, by: Arc<str>, reason: Arc<str>) {
-        self.stop_request.get_or_insert(StopRequest { by, reason, cause: LostCause::Released });
+        self.stop_request
+            .get_or_insert_with(|| Box::new(StopRequest { by, reason, cause: LostCause::Released }));
         self.late_guards.is_stopping = true;
         self.update_guarded();
         self.step(Event::Leave { within });
@@ -654,7 +655,7 @@ impl HeldTerm {
         if is_end_unreported {
             self.step(Event::WorkerEnded);
         }
-        if has_started {
+        if has_started && self.ctx.is_metered {
             let took = self.worker.stopping_since.map_or(Duration::ZERO, |since| self.ctx.now().since(since));
             self.ctx.meters.record(&Measurement::WorkerStop { lease: &self.claim().name, took });
         }

@@ -1,7 +1,10 @@
 //! Outcomes that nobody knows: lost answers, dropped futures, timeouts at the moment of success.
 
 use super::stage::{MS, SECOND, Stage, leads, obeys, until};
-use futures_util::{FutureExt, future::BoxFuture};
+use futures_util::{
+    FutureExt,
+    future::{BoxFuture, join_all},
+};
 use leasehold::{
     Node, Stopped, Term,
     store::{Release, Verb},
@@ -26,6 +29,25 @@ async fn an_acquire_whose_reply_was_lost_is_recognized_by_its_attempt() {
         assert!(begun.elapsed() < SECOND, "{way:?}: {:?}", begun.elapsed());
         assert_eq!(held.fence.get(), 1, "{way:?}: one claim, one fence");
         assert_eq!(stage.faults.count(Verb::Acquire), 3);
+    }
+}
+
+/// Requests that are ready together share a task in the store client.
+#[tokio::test(start_paused = true)]
+async fn a_request_that_hangs_or_panics_delays_none_that_was_sent_with_it() {
+    for verb in [Verb::Acquire, Verb::Release] {
+        for way in [Fault::Hang, Fault::Panic] {
+            let stage = Stage::new();
+            let node = stage.node("a").await;
+            stage.faults.next(verb, [way.clone()]);
+            let begun = Instant::now();
+            let holds = ["a", "b", "c", "d"].map(async |name| {
+                let held = node.lease(name).try_once().hold(|_| async {}).await;
+                held.is_ok_and(|held| held.release == Some(Release::Released)) && begun.elapsed() < MS
+            });
+            let prompt = join_all(holds).await.into_iter().filter(|is_prompt| *is_prompt).count();
+            assert_eq!(prompt, 3, "{verb:?}, {way:?}");
+        }
     }
 }
 
