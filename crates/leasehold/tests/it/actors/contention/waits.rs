@@ -203,3 +203,42 @@ fn extended_patient_callers_do_not_starve_in_fleets_of_other_sizes() {
         }
     }
 }
+
+/// The first caller of the last node sleeps, and its urgent one is refused.
+#[test]
+fn a_refused_caller_beside_a_sleeper_waits_for_the_release() {
+    on_both_stores(async |can_wake| {
+        let fleet = Fleet::start(14, can_wake).await;
+        fleet.loops(0..1, Call::of(5_000)).await;
+        sleep(10 * MS).await;
+        for node in 1..14 {
+            fleet.loops(node..node + 1, Call::of(5)).await;
+            sleep(5 * MS).await;
+        }
+        sleep(500 * MS).await;
+        let before = fleet.links[13].state().requests;
+        fleet.loops(13..14, Call { priority: 1, ..Call::of(5) }).await;
+        sleep(SECOND).await;
+        let requests = fleet.links[13].state().requests - before;
+        at_most("requests", requests, 10);
+    });
+}
+
+/// Readers and nodes that cannot be woken pass the dead waiters, and wake nobody.
+#[test]
+fn sleepers_pass_dead_waiters_while_others_keep_the_lease_busy() {
+    for is_shared in [false, true] {
+        on_both_stores(async |can_wake| {
+            let fleet = Fleet::start(17, can_wake).await;
+            fleet.line_up(14, 4 * SECOND, |_| PATIENT).await;
+            fleet.links[14..].iter().for_each(|link| link.state().can_wake = can_wake && is_shared);
+            fleet.loops(14..17, Call { is_shared, ..Call::of(100) }).await;
+            fleet.kill(1..10);
+            let killed_at = Instant::now();
+            while !fleet.holds().iter().any(|hold| hold.node == 10) && killed_at.elapsed() < 30 * SECOND {
+                sleep(50 * MS).await;
+            }
+            at_most("wait of the first living waiter", killed_at.elapsed(), 3_300 * MS);
+        });
+    }
+}
