@@ -13,7 +13,10 @@
 
 use crate::config::Schema;
 use leasehold_core::{
-    driver::{Collection, Entry, Event, Key, Liveness, Topic, head::WAKE_UP_PREFIX},
+    driver::{
+        Collection, Entry, Event, Key, Liveness, Topic,
+        head::{FIELD_LEN, WAKE_UP_PREFIX},
+    },
     format::checksum,
 };
 use std::{ops::Range, time::Duration};
@@ -47,8 +50,11 @@ pub(crate) fn for_group(collection: Collection, group: &str) -> Option<i32> {
 }
 
 fn for_wake_ups(group: &str) -> Option<i32> {
-    let digits = group.strip_prefix(WAKE_UP_PREFIX)?.get(..ADDRESS_DIGITS)?;
-    [WAKE_UP_DIGIT, digits].concat().parse().ok()
+    let address = group.strip_prefix(WAKE_UP_PREFIX)?;
+    if address.len() != FIELD_LEN || !address.bytes().all(|byte| byte.is_ascii_digit()) {
+        return None;
+    }
+    [WAKE_UP_DIGIT, &address[..ADDRESS_DIGITS]].concat().parse().ok()
 }
 
 /// Returns the channels that cover a topic.

@@ -50,7 +50,7 @@
 //! keep a free lease waiting for two ttls.
 //!
 //! If more than eight nodes wait and the store can wake them, only the first four watch the lease. If all of
-//! those crash, the others notice it within two seconds; see `sleep`.
+//! those crash, the others notice a lease that stays free within two seconds; see `sleep`.
 //!
 //! The waiters of a semaphore ask at the same time, so the second may get a place before the first, which
 //! keeps its position. `turns` has the bounds for long queues.

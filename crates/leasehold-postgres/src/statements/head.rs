@@ -47,14 +47,14 @@ impl Builder {
     }
 
     pub(super) fn delete_and_wake(&self) -> Statement {
-        let Self { table, .. } = self;
+        let Self { table, class, .. } = self;
         // `line` has the nodes of the head, and the first node behind it. The statement still sees the rows
         // that it deletes, so it leaves them out by their items.
         //
         // The collection is a parameter. With a constant, and statistics from a time without waiters, the
         // planner would read the candidates of all leases.
         //
-        // Transactions that notify commit one after another, so this one does not wait for the disk. An entry
+        // As for other changes, the lock of a channel shows whether anybody listens. Transactions that notify commit one after another, so this one does not wait for the disk. An entry
         // that a crash of the server brings back expires by itself.
         Statement::new(
             Effect::Idempotent,
@@ -69,11 +69,14 @@ impl Builder {
                      FROM (SELECT {node} AS node, {place} AS place FROM {table} e \
                        WHERE e.collection {EQ} 'candidate' AND e.name {EQ} r.name AND e.item {NE} ALL ($3) OFFSET 0) e \
                      WHERE place IS NOT NULL GROUP BY node ORDER BY 2 LIMIT r.nodes {PLUS} 1) n) \
-                 SELECT pg_catalog.pg_notify(pg_catalog.concat($5, '{WAKE_UP_DIGIT}', pg_catalog.substr(node, 1, {ADDRESS_DIGITS})), \
+                 SELECT pg_catalog.pg_notify(pg_catalog.concat($5, channel), \
                    pg_catalog.concat(E'message\\n{WAKE_UP_PREFIX}', pg_catalog.substr(node, 1, {FIELD_LEN}), E'\\n', \
                      pg_catalog.substr(node, {queue_start}), ' ', nodes)) \
-                 FROM line l WHERE l.nodes {GE} l.position AND NOT EXISTS (SELECT FROM line behind \
-                   WHERE behind.name {EQ} l.name AND behind.position {GT} l.nodes AND l.foremost {GT} behind.place)",
+                 FROM (SELECT node, nodes, pg_catalog.concat('{WAKE_UP_DIGIT}', pg_catalog.substr(node, 1, {ADDRESS_DIGITS})) AS channel \
+                   FROM line l WHERE l.nodes {GE} l.position AND NOT EXISTS (SELECT FROM line behind \
+                     WHERE behind.name {EQ} l.name AND behind.position {GT} l.nodes AND l.foremost {GT} behind.place) OFFSET 0) woken \
+                 WHERE CASE WHEN channel OPERATOR(pg_catalog.~) '^[0-9]+$' \
+                   THEN NOT pg_catalog.pg_try_advisory_xact_lock({class}, channel::pg_catalog.int4) END",
                 is_leaver = same_key("a"),
                 without_flush = set_local("synchronous_commit", "off"),
                 short_lock_timeout = set_local("lock_timeout", "100"),

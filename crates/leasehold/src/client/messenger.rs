@@ -21,7 +21,7 @@ use crate::{
         admission::{Class, Permit},
         calls::Calls,
         handle::StoreHandle,
-        store_client::{Leftover, StoreClientMsg},
+        store_client::{Leftover, StoreClientMsg, StoreClientRef},
     },
     observe::telemetry,
     support::reply::{Callback, Reply},
@@ -128,7 +128,7 @@ impl ractor::Message for MessengerMsg {}
 
 pub(crate) struct MessengerArgs {
     pub(crate) store: StoreHandle,
-    pub(crate) store_client: ActorRef<StoreClientMsg>,
+    pub(crate) store_client: StoreClientRef,
     pub(crate) replica: ReplicaId,
 }
 
@@ -139,7 +139,7 @@ pub(crate) struct Messenger;
 pub(crate) struct MessengerState {
     me: ActorRef<MessengerMsg>,
     store: StoreHandle,
-    store_client: ActorRef<StoreClientMsg>,
+    store_client: StoreClientRef,
     replica: ReplicaId,
     candidacies: Candidacies,
     announcement_wait: PermitWait,
@@ -575,7 +575,7 @@ async fn read_ranks(
 }
 
 /// Logs the failure, and hands the entries to the clean-up if a retry may help.
-fn on_withdrawal_failed(store_client: &ActorRef<StoreClientMsg>, batch: Vec<Withdrawal>, error: &StoreError) {
+fn on_withdrawal_failed(store_client: &StoreClientRef, batch: Vec<Withdrawal>, error: &StoreError) {
     if let Some(first) = batch.first() {
         telemetry::roster_request_failed(&first.candidacy.name, error);
     }

@@ -73,7 +73,7 @@ impl Actor for Root {
         let store_client = StoreClient::start(client.clone(), watcher.clone(), me.get_cell()).await?;
         let messenger_args = MessengerArgs {
             store: client.store.clone(),
-            store_client: store_client.actor().clone(),
+            store_client: store_client.clone(),
             replica: replica.clone(),
         };
         let (messenger, _) = Actor::spawn_linked(None, Messenger, messenger_args, me.get_cell()).await?;

@@ -438,7 +438,7 @@ impl Arbiter {
         self.end_offer(now, key, Some(Held { by, fence, remaining, reserved: false }));
         let grant = self.new_grant(id, idle, access.is_shared());
         self.roster.on_grant(now, &grant);
-        self.sleep.on_grant();
+        self.sleep.on_grant(true);
         self.has_abandoned_request = false;
         self.remove_waiter(key, turn.map_or(key, |turn| turn.key))
     }
@@ -503,13 +503,14 @@ impl Arbiter {
         }
 
         let was_first = self.first_in_line().is_some();
+        let wakes_others = self.roster.lists_as_wakeable(grant.attempt);
         self.roster.on_grant(now, grant);
         if !was_first && self.first_in_line().is_some() {
             // This node is next, so read ahead. If the term is short, the read is still fresh at its release.
             self.read_roster(now);
         }
         if grant.is_new {
-            self.sleep.on_grant();
+            self.sleep.on_grant(wakes_others);
             self.reads.is_requested |= self.is_awake_far_back();
         }
     }
@@ -954,6 +955,10 @@ impl Arbiter {
     /// due.
     fn sleep(&mut self, now: Moment, key: Key) {
         self.actions.push(Action::Enlist);
+        // If that request is refused, its waiter is next again, and must still know of the refusal.
+        if !self.sleep.is_asleep() && self.places.iter().any(Place::is_offered) {
+            return;
+        }
         if self.sleep.fall_asleep(now) {
             self.is_watching = false;
             self.actions.push(Action::Sleep);

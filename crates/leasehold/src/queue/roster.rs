@@ -170,6 +170,13 @@ impl Roster {
         count_wakeable_nodes(self.others_before(priority, local_before))
     }
 
+    /// Returns whether the queue of this attempt has a waiter that can be woken.
+    pub(super) fn lists_as_wakeable(&self, attempt: AttemptId) -> bool {
+        self.entries
+            .iter()
+            .any(|entry| entry.queue() == QueueId::of(attempt) && entry.candidacy.id.is_wakeable())
+    }
+
     /// Returns whether the last read has shown this local waiter.
     pub(super) fn lists(&self, waiter: AttemptId) -> bool {
         self.listed.contains(&waiter)

@@ -6,11 +6,12 @@
 //!
 //! 1. The reach is four for each place, plus the nodes that this queue has seen overtaken, because they may
 //!    be dead. A recent wake-up can name a higher one.
-//! 2. If more than eight nodes wait for each place, the queue reads only the head. If its next waiter is not
-//!    in the head, it sleeps: it watches nothing and makes no offer.
+//! 2. If the last read has shown more than eight nodes for each place, the queue reads only the head. If its
+//!    next waiter is not in the head, it sleeps: it watches nothing and makes no offer.
 //! 3. Whoever leaves the head wakes the nodes that are in it then, and a sleeper reads the head again.
 //! 4. A sleeper reads the lease every 16 windows. If it finds the same vacancy four windows later, the head
-//!    seems dead. The queue is then *alarmed*: it reads the whole roster, and watches until the next grant.
+//!    seems dead. The queue is then *alarmed*: it reads the whole roster, and watches until a waiter that
+//!    wakes others gets the lease.
 //!
 //! A sleeper that misses its turn is a slow waiter, for which the arbiter has rules already. A queue never
 //! sleeps while it has sharers, or if its store cannot wake it.
@@ -164,9 +165,10 @@ impl Sleep {
         self.is_deaf = true;
     }
 
-    /// Handles the beginning of a term, which a queue that is awake has seen.
-    pub(super) fn on_grant(&mut self) {
-        if self.is_alarmed() {
+    /// Handles the beginning of a term, which a queue that is awake has seen. Only a winner that `wakes_others`
+    /// ends an alarm: sharers, earlier releases and `try_once` pass a dead head without waking anybody.
+    pub(super) fn on_grant(&mut self, wakes_others: bool) {
+        if self.is_alarmed() && wakes_others {
             self.state = State::Awake;
         }
         self.woken_reach.grants_left = self.woken_reach.grants_left.saturating_sub(1);
@@ -200,7 +202,7 @@ impl Sleep {
             return read_at;
         }
         // A failed read may have been that of a wake-up.
-        read_at.after(outlook.window * if has_failed { ALARM_WINDOWS } else { REREAD_WINDOWS })
+        read_at.after(outlook.window * if has_failed { POLL_WINDOWS } else { REREAD_WINDOWS })
     }
 
     /// Returns when a sleeper must read the lease again.

@@ -1,8 +1,7 @@
 //! The store client's mailbox, in which messages that arrive together share one wake-up.
 //!
 //! A message through ractor costs more than most of this actor's handlers, and each hold sends five. So they
-//! wait in a list, and ractor only gets a [`StoreClientMsg::Wake`] when that list is no longer empty. A message
-//! that is sent to the [actor itself](StoreClientRef::actor) is handled too, but not in order with the list.
+//! wait in a list, and ractor only gets a [`StoreClientMsg::Wake`] when that list is no longer empty.
 //!
 //! A burst of callers can list thousands of messages. A renewal or its answer that waited behind them would be
 //! handled too late, so these are [`Urgent`], and go first.

@@ -37,7 +37,7 @@ async fn start_callers(fleet: &Arc<Fleet>, places: u32, rng: &mut StdRng) -> u32
     callers
 }
 
-async fn inject_faults(fleet: &Fleet, rng: &mut StdRng) {
+async fn inject_faults(fleet: &Arc<Fleet>, places: u32, rng: &mut StdRng) {
     let loss = [0.0, 0.1, 0.5, 1.0][rng.random_range(0..4)];
     fleet.links.iter().for_each(|link| link.state().wake_up_loss = loss);
     let end = Instant::now() + FAULTY_TIME;
@@ -46,7 +46,14 @@ async fn inject_faults(fleet: &Fleet, rng: &mut StdRng) {
         let node = rng.random_range(0..fleet.links.len());
         let until = Instant::now() + rng.random_range(100..1_500) * MS;
         let mut link = fleet.links[node].state();
-        match rng.random_range(0..8) {
+        match rng.random_range(0..10) {
+            // A caller that does not queue, or one that passes the others.
+            8 | 9 => {
+                let (wait, priority) = if rng.random() { (Duration::ZERO, 0) } else { (PATIENT, 1) };
+                let call = Call { wait, priority, places, ..Call::of(5 * WORK_MS) };
+                let fleet = fleet.clone();
+                tokio::spawn(async move { fleet.hold(node, call).await });
+            }
             // The first nodes survive.
             0 | 1 if node >= 4 => link.is_cut = true,
             0..=3 => link.stalled_until = until,
@@ -65,8 +72,9 @@ async fn run(seed: u64) {
     let places = if seed % 4 == 3 { 2 } else { 1 };
     let nodes = rng.random_range(12..=20) + 10 * (places as usize - 1);
     let fleet = Fleet::with_seed(nodes, true, seed).await;
+    let began = Instant::now();
     let callers = start_callers(&fleet, places, &mut rng).await;
-    inject_faults(&fleet, &mut rng).await;
+    inject_faults(&fleet, places, &mut rng).await;
     sleep(if places == 1 { LONGEST_PAUSE } else { RECOVERY_TIME }).await;
 
     // In one round, each caller has a turn.
@@ -74,6 +82,13 @@ async fn run(seed: u64) {
     let healed_at = Instant::now();
     sleep(round + SECOND).await;
     let holds = fleet.holds();
+    // A caller that asks in a tight loop sends hundreds of requests a second.
+    let busiest = fleet.links.iter().map(|link| link.state().requests).max().unwrap();
+    at_most(
+        &format!("seed {seed}: requests of a node in a second"),
+        busiest / began.elapsed().as_secs() as usize,
+        60,
+    );
     for (node, link) in fleet.links.iter().enumerate() {
         let is_served = holds.iter().any(|hold| hold.node == node && hold.began >= healed_at);
         assert!(is_served || link.state().is_cut || node % 4 == 3, "seed {seed}: node {node} starves");

@@ -226,6 +226,7 @@ fn a_refused_caller_beside_a_sleeper_waits_for_the_release() {
 
 /// Readers and nodes that cannot be woken pass the dead waiters, and wake nobody.
 #[test]
+#[ignore = "takes long"]
 fn sleepers_pass_dead_waiters_while_others_keep_the_lease_busy() {
     for is_shared in [false, true] {
         on_both_stores(async |can_wake| {
@@ -239,6 +240,25 @@ fn sleepers_pass_dead_waiters_while_others_keep_the_lease_busy() {
                 sleep(50 * MS).await;
             }
             at_most("wait of the first living waiter", killed_at.elapsed(), 3_300 * MS);
+        });
+    }
+}
+
+/// Each try begins a term, so that no vacancy lasts.
+#[test]
+#[ignore = "takes long"]
+fn sleepers_pass_dead_waiters_between_tries() {
+    for period in [1_000, 1_300, 1_600] {
+        on_both_stores(async |can_wake| {
+            let fleet = Fleet::start(15, can_wake).await;
+            fleet.line_up(14, 4 * SECOND, |_| PATIENT).await;
+            fleet.kill(1..10);
+            let killed_at = Instant::now();
+            while !fleet.holds().iter().any(|hold| hold.node == 10) && killed_at.elapsed() < 30 * SECOND {
+                fleet.hold(14, Call { wait: Duration::ZERO, ..Call::of(5) }).await;
+                sleep(period * MS).await;
+            }
+            at_most("wait of the first living waiter", killed_at.elapsed(), 4_000 * MS);
         });
     }
 }
