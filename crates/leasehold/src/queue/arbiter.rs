@@ -333,6 +333,7 @@ impl Arbiter {
         self.local_window = LocalWindow::new(self.config.window());
         self.hints.reset_lull_wait();
         self.is_watching = false;
+        self.departures.on_unwatched();
         self.sleep.reset();
         self.has_abandoned_request = false;
         self.forget_places(now);
@@ -608,10 +609,7 @@ impl Arbiter {
                 local_entries.extend(sharers.map(|waiter| waiter.id));
             }
             let vanished_entries = self.roster.on_read(now, head, &local_entries);
-            // Without a watch, they may have been served unobserved.
-            if self.is_watching {
-                self.departures.on_vanished(now, vanished_entries);
-            }
+            self.departures.on_read(now, vanished_entries, self.is_watching);
         }
     }
 }
@@ -961,6 +959,7 @@ impl Arbiter {
         }
         if self.sleep.fall_asleep(now) {
             self.is_watching = false;
+            self.departures.on_unwatched();
             self.actions.push(Action::Sleep);
         }
         let Waiter { since, is_enlisted, .. } = self.waiters[&key];

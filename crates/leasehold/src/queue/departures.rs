@@ -20,6 +20,8 @@ const MAX_SEARCH_PAUSE: Duration = Duration::from_secs(2);
 pub(super) struct Departures {
     /// The last departure from each node.
     by_node: HashMap<QueueId, Departure>,
+    /// Whether the queue has watched the lease since its last read of the roster.
+    has_watched: bool,
     /// When the queue has last read because it was overtaken, and how long it then waits for the next such read.
     searched_at: Moment,
     search_pause: Duration,
@@ -33,12 +35,20 @@ struct Departure {
 
 impl Departures {
     /// Records the entries that a read no longer shows, although the queue has seen no grant for them.
-    pub(super) fn on_vanished(&mut self, now: Moment, entries: Vec<AttemptId>) {
+    pub(super) fn on_read(&mut self, now: Moment, vanished_entries: Vec<AttemptId>, is_watching: bool) {
+        // Without a watch, they may have been served unobserved.
+        if !std::mem::replace(&mut self.has_watched, is_watching) {
+            return;
+        }
         self.by_node.retain(|_, departure| now.since(departure.seen_at) < RECENT_GIVE_UP);
-        for id in entries {
+        for id in vanished_entries {
             self.reset_back_off();
             self.by_node.insert(QueueId::of(id), Departure { waiter: WaiterId::of(id), seen_at: now });
         }
+    }
+
+    pub(super) const fn on_unwatched(&mut self) {
+        self.has_watched = false;
     }
 
     pub(super) const fn reset_back_off(&mut self) {
@@ -66,5 +76,26 @@ impl Departures {
     /// Returns how many nodes have had a departure shortly before `at`, or since.
     pub(super) fn nodes(&self, at: Moment) -> usize {
         self.by_node.values().filter(|departure| at.since(departure.seen_at) < RECENT_GIVE_UP).count()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_waiter_that_vanishes_between_two_watched_reads_without_a_grant_has_departed() {
+        let now = Moment::default();
+        let waiter = |node: u8| AttemptId::from_bytes([node; 16]);
+        let mut departures = Departures::default();
+        departures.on_read(now, vec![waiter(1)], true);
+        assert_eq!(departures.nodes(now), 0);
+        departures.on_read(now, vec![waiter(2), waiter(3)], true);
+        departures.on_grant(waiter(3));
+        assert_eq!(departures.nodes(now), 1);
+        departures.on_unwatched();
+        departures.on_read(now, vec![waiter(4)], true);
+        assert_eq!(departures.nodes(now), 1);
+        assert_eq!(departures.nodes(now.after(RECENT_GIVE_UP)), 0);
     }
 }
