@@ -1,5 +1,6 @@
 //! Decides whether a consumer's handler fails on this replica alone. It is the probe of a monitor, so an unfit
-//! replica hands over only to one that accepts, and a fault of all replicas moves nothing.
+//! replica hands over only to one that accepts. A fault of all replicas therefore moves partitions only to
+//! those that have not met it yet.
 //!
 //! A partition that stalls in its handler is *evidence* against this replica, until
 //!
