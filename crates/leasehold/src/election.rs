@@ -69,7 +69,7 @@ use leasehold_core::{
     sync::{AbortOnDrop, spawn_on},
 };
 use lifecycle::{Lifecycle, Next};
-use ractor::{Actor, ActorId, ActorProcessingErr, ActorRef, SupervisionEvent};
+use ractor::{Actor, ActorCell, ActorId, ActorProcessingErr, ActorRef, SupervisionEvent};
 use std::{sync::Arc, time::Duration};
 use succession::{Succession, SuccessionMsg};
 use tokio::{sync::watch, task::JoinSet, time::Instant};
@@ -124,15 +124,22 @@ impl From<WarmerMsg> for ElectionMsg {
 #[cfg(feature = "cluster")]
 impl ractor::Message for ElectionMsg {}
 
+/// The group to which the election of a shard belongs.
+#[derive(Debug, Clone)]
+pub(crate) struct ShardGroup {
+    supervisor: ActorCell,
+    /// Limits the concurrent acquire requests of all the group's elections.
+    pacer: Pacer,
+    further_successors: FurtherSuccessors,
+}
+
 /// The settings of an election, and the channels through which it reports to its [`Election`] handle.
 pub(crate) struct ElectionArgs {
     pub(crate) ctx: Context,
     pub(crate) options: AcquireOptions,
     pub(crate) priority: i32,
-    /// The group's limit on acquire requests. Set only for the election of a shard.
-    pub(crate) pacer: Option<Pacer>,
     /// Set only for the election of a shard.
-    pub(crate) further_successors: Option<FurtherSuccessors>,
+    pub(crate) group: Option<ShardGroup>,
     pub(crate) settings: Settings,
     pub(crate) factory: Arc<dyn WorkerFactory>,
     pub(crate) standings: StandingFeed,
@@ -149,7 +156,7 @@ pub(crate) struct ElectionArgs {
 
 impl ElectionArgs {
     const fn is_shard(&self) -> bool {
-        self.pacer.is_some()
+        self.group.is_some()
     }
 }
 
@@ -478,9 +485,10 @@ impl ElectionState {
         let election = me.clone();
         let mailbox = Callback::new(move |msg: CampaignMsg| drop(election.cast(msg.into())));
 
-        let ElectionArgs { ctx, priority, health, pacer, .. } = &self.args;
+        let ElectionArgs { ctx, priority, health, group, .. } = &self.args;
+        let pacer = group.as_ref().map(|group| group.pacer.clone());
         let fitness = Fitness { health: health.clone(), is_warm: self.is_warm(), has_led: self.has_led };
-        let candidate = Candidate::begin(ctx.clone(), mailbox, options, *priority, fitness, pacer.clone());
+        let candidate = Candidate::begin(ctx.clone(), mailbox, options, *priority, fitness, pacer);
         self.phase = Phase::Campaigning(Box::new(candidate));
 
         // The candidate watches the lease from now on.

@@ -1,8 +1,8 @@
 //! The builder of an [`Election`], which validates the settings and starts the election actor.
 
 use super::{
-    Election, ElectionActor, ElectionArgs, ElectionMsg, FirstWarmUps, Health, Pacer, Position, WarmUp,
-    WarmUpPool, WarmerMsg, handle::Observations,
+    Election, ElectionActor, ElectionArgs, ElectionMsg, FirstWarmUps, Health, Pacer, Position, ShardGroup,
+    WarmUp, WarmUpPool, WarmerMsg, handle::Observations,
 };
 use crate::{
     acquisition::AcquireOptions,
@@ -63,15 +63,6 @@ pub struct ElectionBuilder {
     /// Another term on which each term of this election depends.
     parent: Option<Term>,
     before_work: BeforeWork,
-}
-
-/// The group to which the election of a shard belongs.
-#[derive(Debug)]
-struct ShardGroup {
-    supervisor: ActorCell,
-    /// Limits the concurrent acquire requests of all the group's elections.
-    pacer: Pacer,
-    further_successors: FurtherSuccessors,
 }
 
 /// The error returned when an election cannot be started. Nothing has been sent to the store.
@@ -468,8 +459,7 @@ impl ElectionBuilder {
             ctx,
             options,
             priority: self.options.priority,
-            pacer: self.group.as_ref().map(|group| group.pacer.clone()),
-            further_successors: self.group.as_ref().map(|group| group.further_successors.clone()),
+            group: self.group.clone(),
             settings,
             factory,
             standings: standings_tx,

@@ -251,7 +251,7 @@ impl ElectionState {
     pub(super) fn start_health_checks(&mut self, me: &ActorRef<ElectionMsg>, claim: Arc<ClaimState>) {
         let me = me.clone();
         let hand_off = move |ask, requester| drop(me.cast(ElectionMsg::HandOff { ask, requester }));
-        let successors = self.args.further_successors.clone();
+        let successors = self.args.group.as_ref().map(|group| group.further_successors.clone());
         let checks = self.args.health.clone().step_aside(move || claim.latency(), hand_off, successors);
         self.health_check.get_or_insert_default().spawn(checks);
     }
