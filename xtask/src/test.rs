@@ -8,6 +8,7 @@ mod report;
 mod selection;
 
 use std::fs;
+use std::io::Write;
 use std::os::unix::fs::MetadataExt;
 
 use anyhow::{Result, ensure};
@@ -39,6 +40,11 @@ pub(crate) fn run(tier: Tier, selection: &[String]) -> Result<bool> {
         Tier::Quick => quick::run(selection, &mut report).map(|()| true)?,
         Tier::All | Tier::Extended => nextest::run(tier, &Selection::parse(selection)?, &mut report)?,
     };
+    if report.has_failed()
+        && let Err(error) = keep(&report.outputs())
+    {
+        eprintln!("cannot keep the output of the failed tests: {error}");
+    }
     // `.ci/run` repeats what follows this line.
     eprintln!("{}\n== tests built and ran in {}", report.outputs(), watch.elapsed());
     eprintln!("{}{}", report.times(), report.details());
@@ -48,4 +54,10 @@ pub(crate) fn run(tier: Tier, selection: &[String]) -> Result<bool> {
     // rights.
     let is_root = fs::metadata("/proc/self").is_ok_and(|own| own.uid() == 0);
     Ok(is_sound && report.passes(crate::is_ci() || tier == Tier::Extended, is_root))
+}
+
+/// Appends to a file that no run overwrites, because a rare failure may not come again.
+fn keep(outputs: &str) -> std::io::Result<()> {
+    let path = crate::target().join("failed-tests.log");
+    fs::File::options().create(true).append(true).open(path)?.write_all(outputs.as_bytes())
 }
