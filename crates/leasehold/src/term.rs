@@ -244,6 +244,14 @@ impl Term {
         self.grant().check()
     }
 
+    /// Records that the user's code is about to be called, unless the lease is lost. Call this last: the process
+    /// may have been paused since the grant, and the renewer may not have run since.
+    pub(crate) fn begin_work(&self) -> Result<(), Lost> {
+        self.check()?;
+        self.work.begin();
+        Ok(())
+    }
+
     /// Checks that the lease can be trusted for long enough to finish an operation that takes at most
     /// `op_budget`.
     ///

@@ -152,8 +152,8 @@ impl ScopedTerm {
         self.outcome = WorkerOutcome::Killed;
         let term = self.term();
         let work_future = async {
-            term.work.begin();
-            work(term).await
+            term.begin_work().ok()?;
+            Some(work(term).await)
         };
         let no_unwind = pin!(AssertUnwindSafe(work_future).catch_unwind());
         // Check for a kill first, so that killed work is not polled again.
@@ -162,6 +162,7 @@ impl ScopedTerm {
             () = self.wait_for_kill() => return None,
             result = self.work.liveness.watch(paced(no_unwind, || self.work.quiesce.is_pending())) => result,
         };
+        let result = result.transpose()?;
 
         self.outcome = match &result {
             Ok(Ok(_)) => WorkerOutcome::Finished,

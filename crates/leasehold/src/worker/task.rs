@@ -55,7 +55,10 @@ impl WorkerFactory for TaskFactory {
             if has_startup_phase {
                 report_start(&worker_term);
             }
-            worker_term.work.begin();
+            // The holder sees the loss for itself, and an error would count as a failure of the work.
+            if worker_term.begin_work().is_err() {
+                return Ok(());
+            }
             make_work(worker_term).await
         }));
 

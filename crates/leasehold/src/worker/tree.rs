@@ -200,8 +200,7 @@ impl<A: Actor> WorkerFactory for TreeFactory<A> {
     }
 }
 
-/// Runs `before_work`, checks the lease, creates the user's tree, and spawns its root. Returns the root's
-/// join handle.
+/// Runs `before_work`, creates the user's tree, and spawns its root. Returns the root's join handle.
 async fn spawn_root<A: Actor>(
     make: Arc<MakeTree<A>>,
     before_work: BeforeWork,
@@ -210,7 +209,6 @@ async fn spawn_root<A: Actor>(
     root: Root,
 ) -> Result<JoinHandle<()>, SpawnErr> {
     before_work.run(&term).await.check().map_err(SpawnErr::StartupFailed)?;
-    term.check().map_err(|lost| SpawnErr::StartupFailed(Box::new(lost)))?;
     let Tree { root: actor, args, name, stop } = make_tree(&*make, &term).await?;
 
     let on_notice = pass_to_service(&term, stop_on_quiesce::<A>(&term, stop));
@@ -251,14 +249,18 @@ fn pass_to_service(term: &Term, on_notice: OnNotice) -> OnNotice {
     Box::new(|_, _| {})
 }
 
-/// Calls the user's closure in the context of the term, and turns a panic into a failed start.
+/// Calls the user's closure in the context of the term, and turns a panic or a lost lease into a failed
+/// start.
 async fn make_tree<A: Actor>(make: &MakeTree<A>, term: &Term) -> Result<Tree<A>, SpawnErr> {
-    term.work.begin();
     let children = &term.work.children;
     let origin = children.origin().or_parent(term.start_trace().clone());
-    let future = pin!(ElectedWorker::scope(children.elected_worker(), async { make(term.clone()) }));
+    let begin = async { term.begin_work().map(|()| make(term.clone())) };
+    let future = pin!(ElectedWorker::scope(children.elected_worker(), begin));
     let result = term.work.liveness.watch(AssertUnwindSafe(origin.poll(future)).catch_unwind()).await;
-    result.map_err(|panic| {
-        SpawnErr::StartupFailed((*panic_text("the closure that makes the tree", &*panic)).into())
-    })
+    match result {
+        Ok(tree) => tree.map_err(|lost| SpawnErr::StartupFailed(Box::new(lost))),
+        Err(panic) => {
+            Err(SpawnErr::StartupFailed((*panic_text("the closure that makes the tree", &*panic)).into()))
+        }
+    }
 }

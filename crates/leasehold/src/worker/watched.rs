@@ -3,7 +3,6 @@
 
 use super::{
     BeforeWork,
-    before_work::Wait,
     started::{OnNotice, Startup},
 };
 use crate::{
@@ -97,15 +96,12 @@ impl<W: Actor> Actor for WatchedWorker<W> {
         me: ActorRef<W::Msg>,
         WorkerArgs { before_work, make, on_notice }: WorkerArgs<W>,
     ) -> Result<W::State, ActorProcessingErr> {
-        let wait = before_work.run(&self.term).await;
-        wait.check()?;
-        if wait != Wait::None {
-            // The lease may have been lost during the wait.
-            self.term.check()?;
-        }
-        self.term.work.begin();
-        let (worker, args) =
-            self.run_start_step("the closure that makes the worker", async { Ok(make()) }).await?;
+        before_work.run(&self.term).await.check()?;
+        let make_worker = async {
+            self.term.begin_work()?;
+            Ok(make())
+        };
+        let (worker, args) = self.run_start_step("the closure that makes the worker", make_worker).await?;
         let worker = self.worker.get_or_init(|| worker);
         self.startup.on_created(&self.term, me.get_cell(), on_notice);
         self.run_start_step("`pre_start`", worker.pre_start(me, args)).await

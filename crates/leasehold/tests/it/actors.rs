@@ -19,6 +19,7 @@ mod handoffs;
 mod holds;
 mod lasting_failures;
 mod late_guards;
+mod late_starts;
 mod long_waits;
 mod losses;
 mod metered;
