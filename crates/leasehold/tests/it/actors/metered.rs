@@ -34,9 +34,17 @@ pub(super) struct Metered {
     entry_cost: Duration,
     has_digests: bool,
     can_wake: bool,
-    /// Set if its subscriptions get no events, or get them only at each `tick`.
-    polling: Option<Capabilities>,
-    tick: Option<Duration>,
+    capabilities: Capabilities,
+    delivery: Delivery,
+}
+
+/// When subscriptions get their events.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Delivery {
+    AtOnce,
+    /// Once in each `wake_up` of the capabilities.
+    AtTicks,
+    Never,
 }
 
 /// The number of entries, by verb and collection, such as `get lease`; and of the topics under `subscribe`.
@@ -74,8 +82,8 @@ impl Metered {
             entry_cost: Duration::ZERO,
             has_digests: true,
             can_wake: false,
-            polling: None,
-            tick: None,
+            capabilities: stage.memory.driver().capabilities().clone(),
+            delivery: Delivery::AtOnce,
         }
     }
 
@@ -120,16 +128,17 @@ impl Metered {
 
     /// Finds changes only by reading once a second, as PostgreSQL does behind a pooler.
     pub(super) fn polling(self) -> Self {
-        let mut capabilities = self.driver.capabilities().clone();
-        capabilities.wake_up = 1_000 * MS;
-        Self { polling: Some(capabilities), ..self }
+        self.delayed(Delivery::Never, 1_000 * MS)
     }
 
     /// Reports changes only once in each `period`, as a bucket does.
     pub(super) fn ticking(self, period: Duration) -> Self {
-        let mut capabilities = self.driver.capabilities().clone();
-        capabilities.wake_up = period;
-        Self { polling: Some(capabilities), tick: Some(period), ..self }
+        self.delayed(Delivery::AtTicks, period)
+    }
+
+    fn delayed(mut self, delivery: Delivery, wake_up: Duration) -> Self {
+        self.capabilities.wake_up = wake_up;
+        Self { delivery, ..self }
     }
 
     fn hides(&self, group: &str) -> bool {
@@ -177,7 +186,7 @@ impl Driver for Metered {
     }
 
     fn capabilities(&self) -> &Capabilities {
-        self.polling.as_ref().unwrap_or_else(|| self.driver.capabilities())
+        &self.capabilities
     }
 
     fn time(&self) -> Option<u64> {
@@ -234,9 +243,11 @@ impl Driver for Metered {
     }
 
     async fn subscribe(&self) -> Result<MeteredSubscription, DriverError> {
-        let has_events = self.polling.is_none() || self.tick.is_some();
-        let events = if has_events { Some(self.driver.subscribe().await?) } else { None };
-        let ticks = self.tick.map(|period| Ticks { period, last: Instant::now(), held: None });
+        let events =
+            if self.delivery == Delivery::Never { None } else { Some(self.driver.subscribe().await?) };
+        let period = self.capabilities.wake_up;
+        let ticks =
+            (self.delivery == Delivery::AtTicks).then(|| Ticks { period, last: Instant::now(), held: None });
         Ok(MeteredSubscription { events, ticks, counts: self.counts.clone(), is_checked: false })
     }
 

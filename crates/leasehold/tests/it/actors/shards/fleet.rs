@@ -12,7 +12,10 @@ use std::{
     sync::{Arc, Mutex, MutexGuard},
     time::Duration,
 };
-use tokio::time::{Instant, sleep};
+use tokio::{
+    sync::watch,
+    time::{Instant, sleep},
+};
 
 /// Longer than the default settle time and the moves after it.
 pub(super) const SETTLED: Duration = Duration::from_secs(35);
@@ -33,6 +36,8 @@ pub(super) struct Replica {
 #[derive(Default)]
 pub(super) struct Record {
     running: BTreeMap<u32, Term>,
+    /// Announces the end of each worker.
+    ends: watch::Sender<()>,
     fences: BTreeMap<u32, u64>,
     violations: Vec<String>,
     /// The terms that began.
@@ -66,7 +71,9 @@ struct Running(Arc<Mutex<Record>>, u32);
 
 impl Drop for Running {
     fn drop(&mut self) {
-        self.0.lock().unwrap().running.remove(&self.1);
+        let mut record = self.0.lock().unwrap();
+        record.running.remove(&self.1);
+        record.ends.send_replace(());
     }
 }
 
@@ -200,6 +207,14 @@ impl Fleet {
         let record = self.record();
         let load = |id: &String| record.running.values().filter(|term| term.replica().as_str() == id).count();
         self.replicas.keys().map(load).collect()
+    }
+
+    /// Waits until this replica has no worker.
+    pub(super) async fn until_idle(&self, id: &str) {
+        let mut ends = self.record().ends.subscribe();
+        while self.record().running.values().any(|term| term.replica().as_str() == id) {
+            ends.changed().await.unwrap();
+        }
     }
 
     /// The time until each shard has a worker.

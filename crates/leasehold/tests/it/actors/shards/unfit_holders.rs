@@ -6,7 +6,7 @@ use crate::actors::{
     stage::{MS, SECOND},
 };
 use leasehold::{
-    BoxError, LeaseName,
+    BoxError, LeaseName, SharedStore,
     extension::{Health, Unfit},
     shards::ShardsBuilder,
     store::Roster,
@@ -18,20 +18,30 @@ use std::{
 };
 use tokio::{
     sync::{Mutex, watch},
-    time::{Instant, sleep, sleep_until},
+    time::{Instant, sleep, sleep_until, timeout},
 };
 
 type Switch = watch::Sender<Option<Unfit>>;
 
 /// A group whose only member has led all shards for longer than the settle time.
 async fn with_holder(count: u32, with: impl FnOnce(ShardsBuilder) -> ShardsBuilder) -> (Fleet, Switch) {
+    let mut fleet = Fleet::new(count);
+    let store = Arc::new(fleet.stage.memory.peer());
+    let switch = add_holder(&mut fleet, store, with).await;
+    (fleet, switch)
+}
+
+async fn add_holder(
+    fleet: &mut Fleet,
+    store: SharedStore,
+    with: impl FnOnce(ShardsBuilder) -> ShardsBuilder,
+) -> Switch {
     let (unfit_tx, unfit_rx) = watch::channel(None);
     let health = Health::new(unfit_rx, |_| Box::pin(async { Ok(()) }));
-    let mut fleet = Fleet::new(count);
-    fleet.join_with("holder", |group| with(group.health(health))).await;
+    fleet.join_on(store, "holder", |group| with(group.health(health))).await;
     fleet.until_led().await;
     sleep(SETTLED).await;
-    (fleet, unfit_tx)
+    unfit_tx
 }
 
 async fn make_unfit(switch: &Switch) {
@@ -42,12 +52,7 @@ async fn make_unfit(switch: &Switch) {
 /// Returns how long the holder keeps any shard, or `None` if that is longer than 10 minutes.
 async fn until_handed_over(fleet: &Fleet) -> Option<Duration> {
     let begun = Instant::now();
-    while !fleet.replicas["holder"].shards.leading().is_empty() {
-        if begun.elapsed() > 600 * SECOND {
-            return None;
-        }
-        sleep(100 * MS).await;
-    }
+    timeout(600 * SECOND, fleet.until_idle("holder")).await.ok()?;
     Some(begun.elapsed())
 }
 
@@ -188,12 +193,9 @@ async fn an_unfit_holder_finds_the_only_sound_member_on_a_store_that_polls() {
     let mut times = Vec::new();
     for poll in [2 * SECOND, 5 * SECOND] {
         for sound in 0..4 {
-            let (mut fleet, switch) = (Fleet::new(1), Switch::new(None));
-            let health = Health::new(switch.subscribe(), |_| Box::pin(async { Ok(()) }));
+            let mut fleet = Fleet::new(1);
             let store = Metered::new(&fleet.stage).ticking(poll).store();
-            fleet.join_on(store, "holder", |group| group.health(health)).await;
-            fleet.until_led().await;
-            sleep(SETTLED).await;
+            let switch = add_holder(&mut fleet, store, |group| group).await;
             for member in 0..4 {
                 // The members poll at different times.
                 sleep(730 * MS).await;
