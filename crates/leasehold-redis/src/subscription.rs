@@ -196,7 +196,13 @@ impl RedisSubscription {
             let is_refused = published.as_ref().is_err_and(|error| {
                 !error.is_unknown() && matches!(error.kind(), StoreErrorKind::Denied | StoreErrorKind::Other)
             });
-            self.may_publish.store(!is_refused, Ordering::Relaxed);
+            let was_allowed = self.may_publish.swap(!is_refused, Ordering::Relaxed);
+            if was_allowed && is_refused {
+                tracing::warn!(
+                    "Redis refuses PUBLISH, so other processes notice this one's releases only when the ttl \
+                     is over; give its user +publish"
+                );
+            }
             if published.is_ok() {
                 let response_timeout = self.response_timeout();
                 return match timeout(response_timeout, self.read_echo()).await {

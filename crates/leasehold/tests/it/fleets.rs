@@ -3,6 +3,7 @@
 //! The nodes line up behind a lease that the test holds, so the server can be asked who listens to what. Then
 //! they all take their turns.
 
+use crate::actors::stage::Lines;
 use leasehold::{
     Fence, Node,
     store::{Claim, Release, ReleaseOptions},
@@ -189,17 +190,21 @@ async fn on_redis_sleepers_subscribe_again_after_a_disconnection_and_a_restart()
 
 #[tokio::test]
 #[ignore = "needs Redis"]
-async fn nodes_that_may_not_publish_stay_awake() {
+async fn nodes_that_may_not_publish_stay_awake_and_say_why() {
+    let (lines, _guard) = Lines::capture();
     let servers = [Redis::new().start().await.unwrap()];
     servers[0].cli(&["ACL", "SETUSER", "mute", "on", ">pw", "~*", "&*", "+@all", "-publish"]);
     // Without events, a waiter notices a release only when the ttl is over.
     let turns = Turns { holds: 1, ttl: Duration::from_secs(5) };
     let fleet = Fleet::line_up(&[&format!("redis://mute:pw@{}", servers[0].addr())], turns).await;
     eventually("all nodes watch the lease", async || Listeners::on_redis(&servers).to_lease == NODES).await;
+    let warnings = || lines.with("Redis refuses PUBLISH").len();
+    eventually("each node warns", async || warnings() >= NODES).await;
     fleet.release().await;
     // The test's own claim has a long ttl, so this makes them read the lease.
     servers[0].cli(&["CLIENT", "KILL", "TYPE", "pubsub"]);
     fleet.wait_for_all().await;
+    assert_eq!(warnings(), NODES);
 }
 
 #[tokio::test]
