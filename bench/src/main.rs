@@ -88,13 +88,14 @@ use std::{fs, num::NonZero, path::Path};
 use table::Table;
 
 /// The headings of `docs/performance.md`, and the parts that each table has. The other parts run only with `--only`.
-const TOPICS: [(&str, &[&str]); 9] = [
+const TOPICS: [(&str, &[&str]); 10] = [
     ("Stores compared", &["stores"]),
     ("Round trips", &["round-trips"]),
     ("Contention", &["contention"]),
     ("Overload", &["overload"]),
     ("Many leases", &["scale", "schedules"]),
     ("Checks and fenced writes", &["check", "fenced", "fences", "opened"]),
+    ("Consumers", &["feeds"]),
     ("Services", &["services"]),
     ("Entities", &["entities", "history"]),
     ("Bytes written and stored", &["bytes"]),
