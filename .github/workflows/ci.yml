@@ -19,8 +19,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        # `main` leaves out the tests that have passed in `quick`, so they share a job.
-        parts: [check, quick main, seeds doctests, deadlines]
+        parts: [check, main, seeds doctests, deadlines]
     container:
       # Some of the test servers are packages of Debian.
       image: rust:1.95-bookworm

@@ -105,7 +105,8 @@ async fn measure(table: &mut Table, cores: &Cores) -> Result<()> {
         rates.sort_by(f64::total_cmp);
         Rate(rates[ROUNDS / 2])
     });
-    let what = format!("**records of a feed**: {SHARDS} Redis streams into PostgreSQL, sqlx, pool of {CONNECTIONS}");
+    let what =
+        format!("**records of a feed**: {SHARDS} Redis streams into PostgreSQL, sqlx, pool of {CONNECTIONS}");
     table.compare(what, batches, "a loop that commits each record", plain);
     table.compare("the same with `batch(1)`", single, "a loop that commits each record", plain);
     Ok(())

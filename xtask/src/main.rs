@@ -68,7 +68,7 @@ Usage: cargo xtask <VERB>
   check [STEP…]   what every change must pass beside the tests. Steps, all by default:
                   merges fmt circles unified clippy rustdoc api deny book links snapshots
   release [STEP…] what a release must pass beyond `test` and `check`. Steps, all by default:
-                  features macos windows semver package scenarios extended postgres faults
+                  quick features macos windows semver package scenarios extended postgres faults
   fix             format, and apply the lint fixes a machine can make
   chaos STORE [--minutes N] [--seed S]
                   kill, pause, cut off, restart, force and hand over at random, and check every invariant over what was

@@ -14,7 +14,8 @@ use crate::{bench, compat, macos, package, servers, windows};
 /// The line of the results with this name has the seed in place of a verdict.
 const FIRST_SEED: &str = "first seed of faults";
 
-const STEPS: [Step; 9] = [
+const STEPS: [Step; 10] = [
+    ("quick", quick),
     ("features", features),
     ("macos", macos::check),
     ("windows", windows::check),
@@ -32,6 +33,12 @@ const STEPS: [Step; 9] = [
 /// When a name is no step.
 pub(crate) fn run(named: &[String]) -> Result<bool> {
     gate::run(&STEPS, named)
+}
+
+/// CI runs these tests too, but in the build with every feature.
+fn quick() -> Result<Verdict> {
+    ensure!(test::run(Tier::Quick, &[])?, "tests have failed; their names are above");
+    Ok(OK)
 }
 
 /// ractor's features change its traits for everyone in the graph, so each combination that we pass on is
