@@ -17,6 +17,7 @@ pub enum SlotOutcome {
     /// The job's process ended, or lost the lease, before the job had finished.
     Crashed,
     /// The job was asked to stop, because its replica is shutting down, and did not finish.
+    /// Or it was not called, because its lease was lost after the slot was claimed.
     Interrupted,
     /// The slot was not run.
     Skipped(Skipped),

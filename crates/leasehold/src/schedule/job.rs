@@ -69,13 +69,18 @@ impl Job {
     }
 
     /// Calls the job with its timeout, and converts the result into an outcome. Unless the job succeeds, also
-    /// records in the term that its work was killed or has failed.
+    /// records in the term that its work was killed or has failed. If the lease is lost, the job is not called.
     async fn call(&self, run: Run) -> SlotOutcome {
         let term = run.term.clone();
         let work = self.work.clone();
         let current = CurrentRun { lease: term.name().clone(), fence: term.fence() };
         // Called inside `catch_unwind`, because the closure itself may panic.
         let future = AssertUnwindSafe(current.scope(async move { work(run).await })).catch_unwind();
+        // The process may have been paused while it claimed the slot, and another replica may run it by now.
+        if term.check().is_err() {
+            term.pass_on();
+            return SlotOutcome::Interrupted;
+        }
         let result = match self.at_most_for {
             Some(limit) => match tokio::time::timeout(limit, future).await {
                 Ok(result) => result,
