@@ -600,12 +600,7 @@ impl HeldTerm {
 
     fn on_worker_ended(&mut self, outcome: WorkerOutcome) {
         self.worker.outcome.get_or_insert(outcome);
-        // The worker may have noticed the loss first: its own check failed, and it gave up before the
-        // renewer's timer fired.
-        if let Some(cause) = self.loss_cause() {
-            self.record_end(cause);
-            self.step(Event::Lost);
-        }
+        self.notice_loss();
 
         // If linked descendants are still stopping, give them time. The state machine then learns of the end
         // in `on_worker_joined`.
@@ -616,6 +611,15 @@ impl HeldTerm {
             self.on_worker_stopping();
         } else {
             self.step(Event::WorkerEnded);
+        }
+    }
+
+    /// Ends the term as lost if the worker has noticed that first: its own check failed, and it gave up before
+    /// the renewer's timer fired.
+    fn notice_loss(&mut self) {
+        if let Some(cause) = self.loss_cause() {
+            self.record_end(cause);
+            self.step(Event::Lost);
         }
     }
 
@@ -652,6 +656,9 @@ impl HeldTerm {
         let is_end_unreported = !has_started || self.worker.is_winding_down();
         let was_killed = self.machine.phase() == Phase::Joining;
         self.worker.on_joined(&self.term, was_killed, not_started);
+        if !has_started {
+            self.notice_loss();
+        }
         if is_end_unreported {
             self.step(Event::WorkerEnded);
         }

@@ -300,7 +300,7 @@ async fn a_shard_begins_only_under_a_valid_lease() {
 
 #[tokio::test(start_paused = true)]
 #[ignore = "takes long"]
-async fn a_term_that_a_pause_has_cost_passes_its_note_on() {
+async fn a_term_that_a_pause_has_cost_is_reported_as_lost_and_passes_its_note_on() {
     for kind in ["function", "actor", "tree"] {
         with_each_pause_of(SHORT_PAUSE, &async |node: Node, pause: Arc<Pause>| {
             let leave_note = node.lease("l").hold(async |term| term.leave_note(*b"state"));
@@ -342,6 +342,8 @@ async fn a_term_that_a_pause_has_cost_passes_its_note_on() {
             let _election = election.unwrap();
             until("a term begins", || pause.has_started()).await;
             assert_eq!(inherited.lock().unwrap().as_deref(), Some(&b"state"[..]), "I9: {kind}");
+            // The other two terms are that of the hold, and the current one.
+            assert_eq!(pause.log.count("lost"), pause.log.count("acquired") - 2, "{kind}");
         })
         .await;
     }
