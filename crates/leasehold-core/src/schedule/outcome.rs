@@ -16,8 +16,8 @@ pub enum SlotOutcome {
     Failed(Arc<str>),
     /// The job's process ended, or lost the lease, before the job had finished.
     Crashed,
-    /// The job was asked to stop, because its replica is shutting down, and did not finish.
-    /// Or it was not called, because its lease was lost after the slot was claimed.
+    /// The job was asked to stop, because its replica is shutting down, and did not finish. This is also the
+    /// outcome of a job that was not called, because its lease was lost after the slot was claimed.
     Interrupted,
     /// The slot was not run.
     Skipped(Skipped),
