@@ -88,6 +88,11 @@ impl Config {
     pub(super) fn window(&self) -> Duration {
         self.stride.max(SHORTEST_WINDOW)
     }
+
+    /// Returns whether a waiter is *hurried*: it cannot leave a free place to others for a whole window.
+    pub(super) fn is_hurried(&self, max_yield_time: Duration) -> bool {
+        max_yield_time < self.window()
+    }
 }
 
 /// Whether the lease was ever held, as far as the node can tell before it asks.
@@ -224,6 +229,8 @@ pub(super) struct Arbiter {
     sleep: Sleep,
     /// Whether the store can wake sleepers.
     pub(super) can_be_woken: bool,
+    /// How many waiters are [hurried](Config::is_hurried).
+    hurried_waiters: usize,
     departures: Departures,
     /// Whether another node had used the last lease that came back to this node, which predicts the next.
     pub(super) is_copy_likely_outdated: bool,
@@ -270,6 +277,7 @@ impl Arbiter {
             is_watching: false,
             sleep: Sleep::new(config.places),
             can_be_woken: false,
+            hurried_waiters: 0,
             departures: Departures::default(),
             is_copy_likely_outdated: false,
             has_used_prediction: false,
@@ -303,6 +311,7 @@ impl Arbiter {
             self.congestion.end_stale_run(now);
             self.turns.add(key, id, self.congestion.is_congested());
         }
+        self.hurried_waiters += usize::from(self.config.is_hurried(demand.max_yield_time()));
         self.waiters.insert(
             key,
             Waiter {
@@ -369,6 +378,7 @@ impl Arbiter {
     /// any.
     fn remove_waiter(&mut self, key: Key, position: Key) -> Option<EntryName> {
         let waiter = self.waiters.remove(&key)?;
+        self.hurried_waiters -= usize::from(self.config.is_hurried(waiter.max_yield_time));
         let mut emptied_entry = None;
         if waiter.access.is_shared() {
             self.shared_entries.on_left(waiter.id);
@@ -994,7 +1004,7 @@ impl Arbiter {
     }
 
     fn may_sleep(&self) -> bool {
-        self.can_be_woken && !self.has_sharers() && !self.sleep.must_stay_awake()
+        self.can_be_woken && !self.has_sharers() && self.hurried_waiters == 0 && !self.sleep.must_stay_awake()
     }
 
     /// Returns for how many nodes a read of the roster needs the head, or `None` if it needs everything.

@@ -228,7 +228,7 @@ impl Queue {
             // A sharer's grant does not show whether the lease is new.
             self.may_be_new = false;
             self.has_had_sharers = true;
-        } else if self.arbiter.can_be_woken {
+        } else if self.arbiter.can_be_woken && !config.is_hurried(caller.demand.max_yield_time()) {
             new_id = new_id.into_wakeable();
         }
         let id = self.arbiter.assign_entry(now, new_id, &caller.demand);

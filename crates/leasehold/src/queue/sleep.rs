@@ -14,7 +14,8 @@
 //!    wakes others gets the lease.
 //!
 //! A sleeper that misses its turn is a slow waiter, for which the arbiter has rules already. A queue never
-//! sleeps while it has sharers, or if its store cannot wake it.
+//! sleeps if its store cannot wake it, or while it has sharers or a caller that waits for less than three
+//! windows. Such a caller would poll more than a watch costs, and would wake others each time it gives up.
 
 use leasehold_core::{
     Moment,

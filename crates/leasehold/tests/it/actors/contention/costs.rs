@@ -35,6 +35,16 @@ fn a_few_nodes_send_no_more_requests_if_their_store_can_wake() {
 
 #[test]
 #[ignore = "takes long"]
+fn callers_with_a_short_wait_cost_no_more_if_their_store_can_wake() {
+    let call = Call { wait: 100 * MS, ..Call::of(5) };
+    let [waking, plain] = [true, false]
+        .map(|can_wake| simulate(async { costs(&Fleet::start(30, can_wake).await, 3, call).await }));
+    at_most("requests", waking.requests, 1.05 * plain.requests);
+    at_most("loss of rate", plain.rate / waking.rate, 1.05);
+}
+
+#[test]
+#[ignore = "takes long"]
 fn a_hold_of_a_hundred_nodes_costs_about_as_much_as_one_of_eight() {
     let few = costs_with_sleep(8, 1, Call::of(5));
     let many = costs_with_sleep(100, 1, Call::of(5));
