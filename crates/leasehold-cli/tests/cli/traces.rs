@@ -30,6 +30,8 @@ fn whole(collector: &Collector, names: &[&str]) -> Vec<Span> {
     let mut spans = collector.spans();
     // A lease that is not new is asked for twice.
     spans.retain(|span| span.attributes.get("outcome").is_none_or(|outcome| outcome != "deferred"));
+    // A renewal serves many holders, so it has a trace of its own.
+    spans.retain(|span| span.name != "lease.renew");
     let ids: HashSet<_> = spans.iter().map(|span| &*span.id).collect();
     let roots: Vec<_> = spans.iter().filter(|span| span.parent.is_empty()).map(|span| &*span.name).collect();
     assert_eq!(roots, ["leasehold run"], "{spans:#?}");
@@ -103,13 +105,16 @@ fn a_run_that_loses_its_lease_is_one_trace() {
     let mut run = Running::until(traced(store.run(&[], "echo up; exec sleep 100"), &collector), "up");
     let (forced, ..) = output(&mut store.leasehold(["release", JOB, "--force", "--reason=a test"]));
     assert_eq!((forced, run.code()), (0, 76));
-    let spans = collector.spans();
+    let (renewals, spans): (Vec<_>, Vec<_>) =
+        collector.spans().into_iter().partition(|span| span.name == "lease.renew");
     let names = Vec::from_iter(BTreeSet::from_iter(spans.iter().map(|span| &*span.name)));
     let spans = whole(&collector, &names);
     assert_eq!(named(&spans, "leasehold run").error.as_deref(), Some("lease-lost"));
     let lost = named(&spans, "lease.lost");
     let acquire = named(&spans, "lease.acquire");
-    assert!(lost.links.contains(&(acquire.trace.clone(), acquire.id.clone())), "{lost:#?}");
+    for span in renewals.iter().chain([lost]) {
+        assert!(span.links.contains(&(acquire.trace.clone(), acquire.id.clone())), "{span:#?}");
+    }
     assert_eq!(named(&spans, "command").error.as_deref(), Some("killed"));
 }
 
