@@ -40,8 +40,7 @@
 //! * The other caller cannot read the roster, because the read fails or takes over a second.
 //!
 //! An exclusive caller spends at most a third of its wait on the windows of others, and as much on that read.
-//! So callers with very short waits can keep overtaking a slow node, or a patient caller behind a crashed
-//! one.
+//! So callers with very short waits can keep overtaking a slow node.
 //!
 //! A free lease waits one window for each crashed or paused node ahead, for at most 32 nodes. That repeats
 //! until their entries expire, which takes four ttls, but between 10 s and 20 minutes. The entry of an

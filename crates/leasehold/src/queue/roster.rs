@@ -66,6 +66,8 @@ struct Entry {
     times_overtaken: usize,
     /// Whether the waiter was overtaken since its last grant. Unlike that count, this outlasts a reset.
     was_overtaken: bool,
+    /// For how long the lease had been free before those grants, in all.
+    unused_time: Duration,
     /// Until when the waiter is ignored. Without this limit, a waiter that was slow once would starve.
     ignored_until: Option<Moment>,
     /// The sequence number of the read that added this entry, or last reset it.
@@ -222,6 +224,7 @@ impl Roster {
                     extension,
                     times_overtaken: 0,
                     was_overtaken: old_entry.is_some_and(|entry| entry.was_overtaken),
+                    unused_time: Duration::ZERO,
                     ignored_until: None,
                     first_read: self.reads,
                 },
@@ -333,6 +336,9 @@ impl Roster {
 
         let Some(overtaken_count) = self.first_of_local_or(winner) else { return };
         let has_kept_order = self.entries[overtaken_count].queue() == winner;
+        if grant.is_new && grant.places == 1 && winner != self.local_queue {
+            self.add_unused_time(overtaken_count, grant.idle, until);
+        }
 
         let was_applied = self.consume_turn(grant);
         if !was_applied {
@@ -348,6 +354,20 @@ impl Roster {
             entry.times_overtaken += 1;
             entry.was_overtaken = true;
             if entry.has_missed_window(grant) {
+                entry.ignored_until.get_or_insert(until);
+            }
+        }
+    }
+
+    /// Charges the first `count` waiters with a time for which the lease was free, and ignores those whose
+    /// windows are then used up. Callers with a short wait can keep each vacancy shorter than a window, and
+    /// would otherwise starve this queue behind a crashed node.
+    fn add_unused_time(&mut self, count: usize, idle: Duration, until: Moment) {
+        for (position, entry) in (1..).zip(self.entries.range_mut(..count)) {
+            entry.unused_time += idle;
+            let extension = entry.extension.map_or(Duration::ZERO, |extension| extension.window);
+            if entry.unused_time >= self.window * position + extension {
+                entry.was_overtaken = true;
                 entry.ignored_until.get_or_insert(until);
             }
         }
@@ -374,6 +394,7 @@ impl Roster {
             // The grant proves that the entry's node is alive.
             entry.times_overtaken = 0;
             entry.was_overtaken = false;
+            entry.unused_time = Duration::ZERO;
             entry.ignored_until = None;
         } else if !is_local_sharer {
             // The entry is used up. That of a local sharer is kept, because further sharers may wait under

@@ -5,19 +5,25 @@ use super::fleet::{Call, Fleet, PATIENT, at_most, simulate};
 use crate::actors::stage::{MS, SECOND};
 use rand::{RngExt, SeedableRng, rngs::StdRng};
 use std::{ops::Range, sync::Arc, time::Duration};
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, sleep_until};
 
 const WORK_MS: u64 = 60;
 const FAULTY_TIME: Duration = Duration::from_secs(8);
-/// The entries of dead waiters for a semaphore last four ttls.
+/// The entries of dead sharers, and of dead waiters for a semaphore, last four ttls.
 const RECOVERY_TIME: Duration = Duration::from_secs(42);
 /// A dead holder costs its ttl, and the dead waiters behind it 32 windows. A stalled node that has asked for a
 /// longer window costs that too.
 const LONGEST_PAUSE: Duration = Duration::from_secs(15);
 
-/// Starts the callers of each node, and gives it its lasting flaws. Returns the number of callers.
-async fn start_callers(fleet: &Arc<Fleet>, places: u32, rng: &mut StdRng) -> u32 {
-    let mut callers = 0;
+#[derive(Default)]
+struct Callers {
+    count: u32,
+    sharing_nodes: Vec<usize>,
+}
+
+/// Starts the callers of each node, and gives it its lasting flaws.
+async fn start_callers(fleet: &Arc<Fleet>, places: u32, rng: &mut StdRng) -> Callers {
+    let mut callers = Callers::default();
     for (node, link) in fleet.links.iter().enumerate() {
         link.state().can_wake = rng.random_bool(0.85);
         link.state().refuses_wake_ups = rng.random_bool(0.05);
@@ -30,7 +36,10 @@ async fn start_callers(fleet: &Arc<Fleet>, places: u32, rng: &mut StdRng) -> u32
                 wait: if is_hasty { fleet.random_time(100..=2_000) } else { PATIENT },
                 ..call
             });
-            callers += 1;
+            callers.count += 1;
+            if is_shared {
+                callers.sharing_nodes.push(node);
+            }
             sleep(MS).await;
         }
     }
@@ -73,7 +82,7 @@ async fn run(seed: u64) {
     let nodes = rng.random_range(12..=20) + 10 * (places as usize - 1);
     let fleet = Fleet::with_seed(nodes, true, seed).await;
     let began = Instant::now();
-    let callers = start_callers(&fleet, places, &mut rng).await;
+    let Callers { count: callers, sharing_nodes } = start_callers(&fleet, places, &mut rng).await;
     inject_faults(&fleet, places, &mut rng).await;
     sleep(if places == 1 { LONGEST_PAUSE } else { RECOVERY_TIME }).await;
 
@@ -93,12 +102,18 @@ async fn run(seed: u64) {
         let is_served = holds.iter().any(|hold| hold.node == node && hold.began >= healed_at);
         assert!(is_served || link.state().is_cut || node % 4 == 3, "seed {seed}: node {node} starves");
     }
-    let beginnings: Vec<_> = holds.iter().map(|hold| hold.began).chain([Instant::now()]).collect();
+    // A dead sharer gets another window now and then, until its entry has expired.
+    let mut clean_at = healed_at;
+    if sharing_nodes.iter().any(|node| fleet.links[*node].state().is_cut) {
+        clean_at += RECOVERY_TIME.saturating_sub(LONGEST_PAUSE);
+        sleep_until(clean_at + round).await;
+    }
+    let beginnings: Vec<_> = fleet.holds().iter().map(|hold| hold.began).chain([Instant::now()]).collect();
     let longest_pause = |from: Instant| {
         beginnings.windows(2).filter(|pair| pair[0] >= from).map(|pair| pair[1] - pair[0]).max().unwrap()
     };
     at_most(&format!("seed {seed}: longest pause"), longest_pause(beginnings[0]), LONGEST_PAUSE);
-    at_most(&format!("seed {seed}: pause after the faults"), longest_pause(healed_at), 300 * MS);
+    at_most(&format!("seed {seed}: pause after the faults"), longest_pause(clean_at), 300 * MS);
 }
 
 fn search(seeds: Range<u64>) {

@@ -204,6 +204,19 @@ fn extended_patient_callers_do_not_starve_in_fleets_of_other_sizes() {
     }
 }
 
+/// The hasty callers never leave the lease free for as long as the patient one would give the dead waiter.
+#[test]
+fn a_patient_caller_passes_a_dead_waiter_beside_hasty_callers() {
+    on_both_stores(async |can_wake| {
+        let fleet = Fleet::start(5, can_wake).await;
+        fleet.line_up(3, SECOND, |_| PATIENT).await;
+        fleet.kill(1..2);
+        fleet.loops(3..5, Call { wait: 150 * MS, ..Call::of(20) }).await;
+        sleep(3 * SECOND).await;
+        at_most("longest wait", fleet.longest_wait(|node| node == 2), 1_600 * MS);
+    });
+}
+
 /// The first caller of the last node sleeps, and its urgent one is refused.
 #[test]
 fn a_refused_caller_beside_a_sleeper_waits_for_the_release() {
