@@ -17,9 +17,14 @@ use leasehold_core::{
     Acquire, AcquireRequest, BootClock, Claim, Clock, LeaseStore, LostCause, Moment, Renew, Renewal, Timing,
     driver::link::as_renewal,
     store::ShareMode,
+    sync::lock,
     tenure::{Action, Answer, Event, Tenure},
 };
-use std::{sync::mpsc, time::Duration};
+use std::{
+    fmt::Write,
+    sync::{Mutex, mpsc},
+    time::Duration,
+};
 use tokio::{sync::Semaphore, time::sleep};
 
 /// The default ttl of a node.
@@ -29,6 +34,8 @@ const TTL: Duration = Duration::from_secs(10);
 struct Holder {
     claim: Claim,
     sent: Moment,
+    /// A line for each renewal and each answer. They show whether the server or the client has cost a lease.
+    log: Mutex<String>,
 }
 
 impl Holder {
@@ -44,7 +51,7 @@ impl Holder {
                 store.acquire(&acquire_request).await
             };
             match answer {
-                Acquire::Granted(granted) => Ok(Self { claim: granted.claim, sent }),
+                Acquire::Granted(granted) => Ok(Self { claim: granted.claim, sent, log: Mutex::default() }),
                 other => Err(other),
             }
         };
@@ -78,12 +85,19 @@ impl Holder {
     /// Sends one renewal, and returns its answer as an event for [`Tenure`].
     async fn renew(&self, store: &impl LeaseStore, sent: Moment) -> Event {
         let renewal = [Renewal { claim: self.claim.clone(), ttl: TTL }];
-        let answer = match as_renewal(store.renew(&renewal)).await.remove(0) {
+        self.note("a renewal is sent");
+        let response = as_renewal(store.renew(&renewal)).await.remove(0);
+        self.note(&format!("{response:?}, after {:.2?}", BootClock.now().since(sent)));
+        let answer = match response {
             Renew::Renewed { remaining } => Answer::Renewed { remaining },
             Renew::NotHolder(answer) => Answer::NotHolder(answer),
             Renew::Refused(error) | Renew::Unknown(error) => Answer::Failed(error),
         };
         Event::Answered { sent, answer }
+    }
+
+    fn note(&self, what: &str) {
+        let _ = write!(lock(&self.log), "\n{:.2?}: {what}", BootClock.now().since(self.sent));
     }
 }
 
@@ -181,12 +195,13 @@ impl SlowAnswers {
             sleep(self.stagger * index).await;
             let holder = Holder::acquire(store, &name(index), is_shared).await;
             acquired.add_permits(1);
-            holder.run(store).await
+            let cause = holder.run(store).await;
+            format!("{cause:?} for {}{}", holder.claim, lock(&holder.log))
         };
         let mut terms: FuturesUnordered<_> = (0..self.leases).map(hold).collect();
         tokio::select! {
             _ = acquired.acquire_many(self.leases) => {}
-            Some(cause) = terms.next() => panic!("lost before any fault: {cause:?}"),
+            Some(cause) = terms.next() => panic!("lost before any fault: {cause}"),
         }
         let start = BootClock.now();
 
@@ -211,7 +226,7 @@ impl SlowAnswers {
             () = faults => {}
             () = reads => {}
             Some(cause) = terms.next() => {
-                panic!("one of {} is lost after {:?}: {cause:?}", self.leases, BootClock.now().since(start));
+                panic!("one of {} is lost after {:?}: {cause}", self.leases, BootClock.now().since(start));
             }
         }
     }
