@@ -54,8 +54,9 @@ impl Builder {
         // The collection is a parameter. With a constant, and statistics from a time without waiters, the
         // planner would read the candidates of all leases.
         //
-        // As for other changes, the lock of a channel shows whether anybody listens. Transactions that notify commit one after another, so this one does not wait for the disk. An entry
-        // that a crash of the server brings back expires by itself.
+        // As for other changes, the lock of a channel shows whether anybody listens. Transactions that notify
+        // commit one after another, so this one does not wait for the disk. An entry that a crash of the server
+        // brings back expires by itself.
         Statement::new(
             Effect::Idempotent,
             format!(
