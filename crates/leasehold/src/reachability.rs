@@ -11,7 +11,7 @@
 
 mod handlers;
 
-pub(crate) use handlers::{HandlerHealth, Peek};
+pub(crate) use handlers::{HandlerHealth, Peek, Stall};
 
 use crate::{
     observe::{

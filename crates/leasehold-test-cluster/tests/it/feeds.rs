@@ -23,6 +23,14 @@ fn records_take_effect_once_beside_faults_rewinds_and_a_broken_replica() {
     run(seeds(8), async |cluster| simulate(cluster, Ledger::new(cluster)).await);
 }
 
+/// In this seed, a record that has failed on the broken replica fails once more on a healthy one, whose answers are lost.
+#[test]
+#[ignore = "takes long"]
+fn work_leaves_a_broken_replica_although_its_successor_has_stumbled() {
+    let seed = 1_799_129_886_107;
+    run(seed..seed + 1, async |cluster| simulate(cluster, Ledger::new(cluster)).await);
+}
+
 #[test]
 #[ignore = "takes long"]
 fn the_seeds_find_a_handler_that_does_not_resume_backwards() {

@@ -42,9 +42,9 @@ const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(500);
 /// handler had worked before, it is first tried once more after two minutes. A restart ends both.
 ///
 /// If the record fails there too, it counts as bad, although a third replica might commit it. Both replicas are
-/// then fit, and stay so until their next commit, or for ten minutes. So a bad record, or a fault of all
-/// handlers, can move the work of a replica once, if the next one has been idle. The column `failed_on` names
-/// the replicas, and `leasehold handoff` lets another try.
+/// then fit, and stay so until their next commit, until that record is committed or skipped, or for ten minutes.
+/// So a bad record, or a fault of all handlers, can move the work of a replica once, if the next one has been
+/// idle. The column `failed_on` names the replicas, and `leasehold handoff` lets another try.
 ///
 /// A handler that hangs is noticed after four timeouts. A replica that can read only some partitions of a
 /// consumer stays fit. Each name of a consumer counts as three of the 64 resources that a replica watches.

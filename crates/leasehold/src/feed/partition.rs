@@ -11,7 +11,7 @@ use super::{
 use crate::{
     BoxError, Term,
     observe::{failure::Failure as SpanFailure, spans::PendingSpan},
-    reachability::{HandlerHealth, Monitor, Peek, Probe},
+    reachability::{HandlerHealth, Monitor, Peek, Probe, Stall},
     support::supervision::error_text,
     term::StopRequest,
 };
@@ -214,16 +214,21 @@ impl Partition {
     }
 
     fn give_evidence(&mut self, failure: &Failure) {
-        let report = self.machine.report();
         if self.has_given_evidence {
             self.handler_health.on_repetition(&self.key);
-        } else if report.has_failed_on_several() {
-            self.handler_health.on_shared_failure();
-            self.has_given_evidence = true;
+            return;
+        }
+        self.has_given_evidence = true;
+        let report = self.machine.report();
+        let stall = Stall {
+            key: self.key.clone(),
+            position: report.position.clone(),
+            database: self.database.clone(),
+        };
+        if report.has_failed_on_several() {
+            self.handler_health.on_shared_failure(stall);
         } else {
-            let database = self.database.clone();
-            self.has_given_evidence =
-                self.handler_health.on_stall(&self.key, &report.position, &failure.error, database);
+            self.handler_health.on_stall(stall, &failure.error);
         }
     }
 

@@ -5,10 +5,12 @@
 //! A partition that stalls in its handler is *evidence* against this replica, until
 //!
 //! * the same consumer commits any batch here, because its handler then works;
-//! * a row shows that one record has failed here and on another replica. The record is then bad, or the fault is
-//!   shared, so this replica also collects no new evidence until it commits again;
 //! * the stall ends here in another way, as by a skip; or
 //! * the evidence expires.
+//!
+//! If a row shows that one record has failed here and on another replica, the record is bad, or the fault is
+//! shared. That is an *excuse*: no failure counts until this replica commits, that row's stall ends, or the excuse
+//! expires. A partition that fails again afterwards is evidence again.
 //!
 //! The evidence outlives its term, so the partition's next holder decides: if that commits the record, this
 //! replica stays unfit. Ending the term with an error would not do that. A group compares failures by how long
@@ -25,7 +27,7 @@ use std::{
     sync::{Arc, Mutex},
     time::Duration,
 };
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 
 /// Only work can test a handler again, so evidence must expire. This time applies if the handler has worked
 /// here before, since the fault may then pass.
@@ -34,6 +36,8 @@ const SHORT_EXPIRY: Duration = Duration::from_mins(2);
 const LONG_EXPIRY: Duration = Duration::from_hours(1);
 /// A failure on another replica excuses this one for at most this long, because both may be broken.
 const EXCUSE_EXPIRY: Duration = Duration::from_mins(10);
+/// An excused replica must not begin to decline handoffs because its probe waits for a row.
+const EXCUSE_PEEK_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// [`Destination::peek`] without its types.
 pub(crate) trait Peek: Send + Sync {
@@ -55,40 +59,59 @@ struct State {
     evidence: BTreeMap<Key, Evidence>,
     /// Whether a batch was committed since the start, or since evidence last expired.
     has_committed: bool,
-    excused_at: Option<Instant>,
+    /// The last excuse, also after its end.
+    excuse: Option<Excuse>,
     turn: usize,
+}
+
+/// Where a partition stalls in its handler.
+#[derive(Clone)]
+pub(crate) struct Stall {
+    pub(crate) key: Key,
+    pub(crate) position: String,
+    pub(crate) database: Arc<dyn Peek>,
+}
+
+impl Stall {
+    async fn read_row(&self) -> Option<Row> {
+        self.database.peek(&self.key).await.ok().flatten()
+    }
 }
 
 #[derive(Clone)]
 struct Evidence {
-    position: String,
+    stall: Stall,
     error: String,
     failed_at: Instant,
-    database: Arc<dyn Peek>,
+}
+
+struct Excuse {
+    stall: Stall,
+    ends_at: Instant,
+    checked_at: Instant,
+}
+
+impl State {
+    fn unexcused_evidence(&self) -> impl Iterator<Item = &Evidence> {
+        let excused_until = self.excuse.as_ref().map(|excuse| excuse.ends_at);
+        self.evidence.values().filter(move |one| excused_until.is_none_or(|until| one.failed_at > until))
+    }
 }
 
 impl HandlerHealth {
-    /// A partition stalls in its handler. Returns whether that counts as evidence.
-    pub(crate) fn on_stall(&self, key: &Key, position: &str, error: &str, database: Arc<dyn Peek>) -> bool {
-        let mut state = lock(&self.0);
-        if state.excused_at.is_some_and(|at| at.elapsed() < EXCUSE_EXPIRY) {
-            return false;
-        }
-        let evidence = Evidence {
-            position: position.to_owned(),
-            error: error.to_owned(),
-            failed_at: Instant::now(),
-            database,
-        };
-        state.evidence.insert(key.clone(), evidence);
-        true
+    /// A partition stalls in its handler.
+    pub(crate) fn on_stall(&self, stall: Stall, error: &str) {
+        let key = stall.key.clone();
+        let evidence = Evidence { stall, error: error.to_owned(), failed_at: Instant::now() };
+        lock(&self.0).evidence.insert(key, evidence);
     }
 
     /// A record has failed here and on another replica.
-    pub(crate) fn on_shared_failure(&self) {
+    pub(crate) fn on_shared_failure(&self, stall: Stall) {
+        let now = Instant::now();
         let mut state = lock(&self.0);
-        state.evidence.clear();
-        state.excused_at = Some(Instant::now());
+        state.evidence.remove(&stall.key);
+        state.excuse = Some(Excuse { stall, ends_at: now + EXCUSE_EXPIRY, checked_at: now });
     }
 
     /// A stalled partition has failed again. If a commit has refuted its evidence, that still holds.
@@ -107,29 +130,60 @@ impl HandlerHealth {
     }
 
     /// Returns each piece of evidence in turn, so that a probe reads only one row.
-    fn next_evidence(&self) -> Option<(Key, Evidence)> {
+    fn next_evidence(&self) -> Option<Evidence> {
         let mut state = lock(&self.0);
         let expiry = if state.has_committed { SHORT_EXPIRY } else { LONG_EXPIRY };
-        if !state.evidence.is_empty() && state.evidence.values().all(|one| one.failed_at.elapsed() >= expiry)
-        {
+        let last_failed_at = state.unexcused_evidence().map(|one| one.failed_at).max()?;
+        if last_failed_at.elapsed() >= expiry {
             *state = State::default();
+            return None;
         }
         state.turn = state.turn.wrapping_add(1);
-        let (key, evidence) = state.evidence.iter().nth(state.turn.checked_rem(state.evidence.len())?)?;
-        Some((key.clone(), evidence.clone()))
+        let count = state.unexcused_evidence().count();
+        state.unexcused_evidence().nth(state.turn % count).cloned()
+    }
+
+    /// Returns the stall of the present excuse, if a handler has failed here since it was last checked.
+    fn excuse_to_check(&self) -> Option<Stall> {
+        let now = Instant::now();
+        let mut state = lock(&self.0);
+        let last_failed_at = state.evidence.values().map(|one| one.failed_at).max()?;
+        let excuse = state.excuse.as_mut()?;
+        if now >= excuse.ends_at || last_failed_at <= excuse.checked_at {
+            return None;
+        }
+        excuse.checked_at = now;
+        Some(excuse.stall.clone())
+    }
+
+    /// Ends the excuse if its stall is over, as when the other replica's fault has passed.
+    async fn check_excuse(&self) {
+        let Some(stall) = self.excuse_to_check() else { return };
+        let Ok(Some(row)) = timeout(EXCUSE_PEEK_TIMEOUT, stall.read_row()).await else { return };
+        let is_over = row.position != stall.position || row.cause.is_none();
+        if is_over
+            && let Some(excuse) = &mut lock(&self.0).excuse
+            && excuse.stall.key == stall.key
+            && excuse.stall.position == stall.position
+        {
+            excuse.ends_at = Instant::now();
+        }
     }
 }
 
 impl Probe for HandlerHealth {
     fn probe(&self) -> BoxFuture<'_, Result<(), FencedError>> {
         Box::pin(async {
-            let Some((key, evidence)) = self.next_evidence() else { return Ok(()) };
-            let row = evidence.database.peek(&key).await.ok().flatten();
-            if row.is_some_and(|row| row.position == evidence.position && row.has_failed_on_several()) {
-                self.on_shared_failure();
+            let Some(Evidence { stall, error, .. }) = self.next_evidence() else {
+                self.check_excuse().await;
+                return Ok(());
+            };
+            let row = stall.read_row().await;
+            if row.is_some_and(|row| row.position == stall.position && row.has_failed_on_several()) {
+                self.on_shared_failure(stall);
                 return Ok(());
             }
-            Err(FencedError::unknown(format!("{}: {}", key.source, evidence.error)))
+            Err(FencedError::unknown(format!("{}: {error}", stall.key.source)))
         })
     }
 

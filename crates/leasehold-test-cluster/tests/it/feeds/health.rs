@@ -1,7 +1,7 @@
 //! Work leaves a replica on which a consumer cannot work, and a fault that is not the replica's moves little.
 
 use super::ledger::{Ledger, NAME};
-use crate::{SECOND, seeds};
+use crate::{SECOND, seeds, support::waits::within};
 use leasehold::BoxError;
 use leasehold_test_cluster::{Cluster, Replica, run};
 use std::time::Duration;
@@ -175,6 +175,30 @@ fn a_bad_record_moves_nothing_on_a_busy_replica_and_little_on_a_quiet_one() {
         assert_eq!(ledger.behind(), [0]);
         assert_balanced(&ledger);
         Ok(())
+    });
+}
+
+/// At first, the record fails on its next holder too, which excuses the broken replica.
+#[test]
+#[ignore = "takes long"]
+fn work_leaves_a_broken_replica_when_the_record_that_excused_it_is_committed() {
+    run(seeds(3), async |cluster| {
+        let ledger = start(cluster, false).await;
+        let broken = ledger.holders()[&0].clone();
+        ledger.break_handlers(&[&broken]);
+        ledger.state().bad = Some(1);
+        ledger.produce_in(0);
+        let has_failed_elsewhere = async || {
+            let stall = ledger.database.stall(NAME, "0").unwrap_or_default();
+            if stall.contains("no template") { Ok(()) } else { Err(stall) }
+        };
+        within(MINUTE, "the record fails on a healthy replica", has_failed_elsewhere).await;
+        sleep(5 * SECOND).await;
+        ledger.state().bad = None;
+        sleep(MINUTE).await;
+        assert_balanced(&ledger);
+
+        assert_work_leaves(&ledger, &[&broken], MINUTE).await
     });
 }
 
