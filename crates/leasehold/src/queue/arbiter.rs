@@ -179,6 +179,8 @@ struct Waiter {
     /// Whether the first write of its roster entry has completed.
     is_enlisted: bool,
     has_offer: bool,
+    /// Whether it has ever had an offer.
+    has_asked: bool,
     /// The entry whose turn an exclusive waiter uses for its offer.
     turn: Option<EntryName>,
     /// Whether its offer is one to join a shared term.
@@ -327,6 +329,7 @@ impl Arbiter {
                 // A waiter that has a turn in an existing entry has nothing to write.
                 is_enlisted: !access.is_shared() && !self.turns.has_entry(key),
                 has_offer: false,
+                has_asked: false,
                 was_refused: false,
                 impatient_from: None,
             },
@@ -944,12 +947,14 @@ impl Arbiter {
     }
 
     /// Reads a plain lease of which the queue knows nothing, beside a read of the roster that begins now. That
-    /// request would be wasted if only this node uses the lease, or if the caller has to queue anyway.
+    /// request would be wasted if only this node uses the lease, if the caller has to queue anyway, or if its own
+    /// request has just fetched the lease.
     fn read_lease_if_outdated(&mut self, now: Moment, key: Key) {
         let is_unknown = matches!(&self.places[..], [only] if !only.is_known());
         let is_alone = !self.roster.is_contended() && !self.is_watching;
-        let is_exclusive = !self.waiters[&key].access.is_shared();
-        if !(is_unknown && is_alone && is_exclusive) || self.reads.in_flight_since().is_some() {
+        let Waiter { access, has_asked, .. } = self.waiters[&key];
+        let is_new_writer = !access.is_shared() && !has_asked;
+        if !(is_unknown && is_alone && is_new_writer) || self.reads.in_flight_since().is_some() {
             return;
         }
         self.has_used_prediction = true;
@@ -1078,6 +1083,7 @@ impl Arbiter {
     fn record_offer(&mut self, now: Moment, key: Key, place: usize) {
         let Some(waiter) = self.waiters.get_mut(&key) else { return };
         waiter.has_offer = true;
+        waiter.has_asked = true;
         if !waiter.access.is_shared() {
             waiter.turn = Some(self.turns.begin_use(key.priority()));
         }

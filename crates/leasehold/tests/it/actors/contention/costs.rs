@@ -2,6 +2,7 @@
 
 use super::fleet::{Call, Costs, Fleet, at_most, on_both_stores, simulate};
 use crate::actors::stage::{MS, SECOND};
+use leasehold::BoxError;
 use tokio::time::{Instant, sleep};
 
 /// Each node has `callers` in a loop.
@@ -153,5 +154,25 @@ fn a_name_that_returns_is_read_beside_its_roster_and_a_name_of_one_node_is_not()
         }
         assert_eq!(hold(0).await, (3, 4));
         assert_eq!(hold(0).await, (3, 3));
+    });
+}
+
+/// The answers are so slow that the roster is read again after the first request, which has fetched the lease.
+#[test]
+fn a_name_that_only_another_node_has_used_is_not_read_after_its_first_request() {
+    simulate(async {
+        let fleet = Fleet::start(2, true).await;
+        fleet.links[0].state().round_trip = 80 * MS;
+        let mut requests = Vec::new();
+        for name in ["a", "b", "c", "d"] {
+            for node in [1, 0] {
+                fleet.links[0].state().requests = 0;
+                let work = async |_| Ok::<_, BoxError>(());
+                let _ = fleet.nodes[node].lease(name).hold_scoped(work).await.unwrap();
+            }
+            requests.push(fleet.links[0].state().requests);
+        }
+        // The marks, the roster twice, and three swaps. The first hold also reads the floor.
+        assert_eq!(requests[1..], [6, 6, 6]);
     });
 }

@@ -79,7 +79,7 @@ struct Journal {
 }
 
 pub(super) struct Fleet {
-    nodes: Vec<Node>,
+    pub(super) nodes: Vec<Node>,
     pub(super) links: Vec<Link>,
     journal: Mutex<Journal>,
     rng: Mutex<StdRng>,
