@@ -42,9 +42,10 @@ const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(500);
 /// handler had worked before, it is first tried once more after two minutes. A restart ends both.
 ///
 /// If the record fails there too, it counts as bad, although a third replica might commit it. Both replicas are
-/// then fit, and stay so until their next commit, until that record is committed or skipped, or for ten minutes.
+/// then fit, and stay so until their next commit, until another commits in that partition, or for ten minutes.
 /// So a bad record, or a fault of all handlers, can move the work of a replica once, if the next one has been
-/// idle. The column `failed_on` names the replicas, and `leasehold handoff` lets another try.
+/// idle. Balancing may bring the record back to the first replica, where it then stays. The column `failed_on`
+/// names the replicas, and `leasehold handoff` lets another try.
 ///
 /// A handler that hangs is noticed after four timeouts. A replica that can read only some partitions of a
 /// consumer stays fit. Each name of a consumer counts as three of the 64 resources that a replica watches.

@@ -219,13 +219,9 @@ impl Partition {
             return;
         }
         self.has_given_evidence = true;
-        let report = self.machine.report();
-        let stall = Stall {
-            key: self.key.clone(),
-            position: report.position.clone(),
-            database: self.database.clone(),
-        };
-        if report.has_failed_on_several() {
+        let stall =
+            Stall { key: self.key.clone(), row: self.machine.report(), database: self.database.clone() };
+        if stall.row.has_failed_on_several() {
             self.handler_health.on_shared_failure(stall);
         } else {
             self.handler_health.on_stall(stall, &failure.error);

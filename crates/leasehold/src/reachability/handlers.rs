@@ -9,8 +9,9 @@
 //! * the evidence expires.
 //!
 //! If a row shows that one record has failed here and on another replica, the record is bad, or the fault is
-//! shared. That is an *excuse*: no failure counts until this replica commits, that row's stall ends, or the excuse
-//! expires. A partition that fails again afterwards is evidence again.
+//! shared. That is an *excuse*: no failure counts until this replica commits, another gets past that stall, or
+//! the excuse expires. The failures of other partitions then count again. A skip does not end the excuse, because it
+//! shows no handler that works.
 //!
 //! The evidence outlives its term, so the partition's next holder decides: if that commits the record, this
 //! replica stays unfit. Ending the term with an error would not do that. A group compares failures by how long
@@ -27,7 +28,7 @@ use std::{
     sync::{Arc, Mutex},
     time::Duration,
 };
-use tokio::time::{Instant, timeout};
+use tokio::time::Instant;
 
 /// Only work can test a handler again, so evidence must expire. This time applies if the handler has worked
 /// here before, since the fault may then pass.
@@ -36,8 +37,6 @@ const SHORT_EXPIRY: Duration = Duration::from_mins(2);
 const LONG_EXPIRY: Duration = Duration::from_hours(1);
 /// A failure on another replica excuses this one for at most this long, because both may be broken.
 const EXCUSE_EXPIRY: Duration = Duration::from_mins(10);
-/// An excused replica must not begin to decline handoffs because its probe waits for a row.
-const EXCUSE_PEEK_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// [`Destination::peek`] without its types.
 pub(crate) trait Peek: Send + Sync {
@@ -52,7 +51,11 @@ impl<D: Destination> Peek for D {
 
 /// What is known about the handlers of one consumer on this replica, over all partitions and terms.
 #[derive(Default)]
-pub(crate) struct HandlerHealth(Mutex<State>);
+pub(crate) struct HandlerHealth {
+    state: Mutex<State>,
+    /// Held while a probe checks the excuse. Other probes pass meanwhile, so a slow read makes nobody unfit.
+    excuse_check: tokio::sync::Mutex<()>,
+}
 
 #[derive(Default)]
 struct State {
@@ -68,13 +71,19 @@ struct State {
 #[derive(Clone)]
 pub(crate) struct Stall {
     pub(crate) key: Key,
-    pub(crate) position: String,
+    /// The row that reports the stall.
+    pub(crate) row: Row,
     pub(crate) database: Arc<dyn Peek>,
 }
 
 impl Stall {
     async fn read_row(&self) -> Option<Row> {
         self.database.peek(&self.key).await.ok().flatten()
+    }
+
+    /// Returns whether a handler has succeeded since: it has committed a batch, or resumed in a quiet feed.
+    fn is_overcome_in(&self, row: &Row) -> bool {
+        row.batch_id != self.row.batch_id || (row.position == self.row.position && row.cause.is_none())
     }
 }
 
@@ -103,35 +112,35 @@ impl HandlerHealth {
     pub(crate) fn on_stall(&self, stall: Stall, error: &str) {
         let key = stall.key.clone();
         let evidence = Evidence { stall, error: error.to_owned(), failed_at: Instant::now() };
-        lock(&self.0).evidence.insert(key, evidence);
+        lock(&self.state).evidence.insert(key, evidence);
     }
 
     /// A record has failed here and on another replica.
     pub(crate) fn on_shared_failure(&self, stall: Stall) {
         let now = Instant::now();
-        let mut state = lock(&self.0);
+        let mut state = lock(&self.state);
         state.evidence.remove(&stall.key);
         state.excuse = Some(Excuse { stall, ends_at: now + EXCUSE_EXPIRY, checked_at: now });
     }
 
     /// A stalled partition has failed again. If a commit has refuted its evidence, that still holds.
     pub(crate) fn on_repetition(&self, key: &Key) {
-        if let Some(evidence) = lock(&self.0).evidence.get_mut(key) {
+        if let Some(evidence) = lock(&self.state).evidence.get_mut(key) {
             evidence.failed_at = Instant::now();
         }
     }
 
     pub(crate) fn withdraw(&self, key: &Key) {
-        lock(&self.0).evidence.remove(key);
+        lock(&self.state).evidence.remove(key);
     }
 
     pub(crate) fn on_commit(&self) {
-        *lock(&self.0) = State { has_committed: true, ..State::default() };
+        *lock(&self.state) = State { has_committed: true, ..State::default() };
     }
 
     /// Returns each piece of evidence in turn, so that a probe reads only one row.
     fn next_evidence(&self) -> Option<Evidence> {
-        let mut state = lock(&self.0);
+        let mut state = lock(&self.state);
         let expiry = if state.has_committed { SHORT_EXPIRY } else { LONG_EXPIRY };
         let last_failed_at = state.unexcused_evidence().map(|one| one.failed_at).max()?;
         if last_failed_at.elapsed() >= expiry {
@@ -146,7 +155,7 @@ impl HandlerHealth {
     /// Returns the stall of the present excuse, if a handler has failed here since it was last checked.
     fn excuse_to_check(&self) -> Option<Stall> {
         let now = Instant::now();
-        let mut state = lock(&self.0);
+        let mut state = lock(&self.state);
         let last_failed_at = state.evidence.values().map(|one| one.failed_at).max()?;
         let excuse = state.excuse.as_mut()?;
         if now >= excuse.ends_at || last_failed_at <= excuse.checked_at {
@@ -156,15 +165,15 @@ impl HandlerHealth {
         Some(excuse.stall.clone())
     }
 
-    /// Ends the excuse if its stall is over, as when the other replica's fault has passed.
+    /// Ends the excuse if a handler has overcome its stall, as when the other replica's fault has passed.
     async fn check_excuse(&self) {
+        let Ok(_only_check) = self.excuse_check.try_lock() else { return };
         let Some(stall) = self.excuse_to_check() else { return };
-        let Ok(Some(row)) = timeout(EXCUSE_PEEK_TIMEOUT, stall.read_row()).await else { return };
-        let is_over = row.position != stall.position || row.cause.is_none();
-        if is_over
-            && let Some(excuse) = &mut lock(&self.0).excuse
+        let Some(row) = stall.read_row().await else { return };
+        if stall.is_overcome_in(&row)
+            && let Some(excuse) = &mut lock(&self.state).excuse
             && excuse.stall.key == stall.key
-            && excuse.stall.position == stall.position
+            && excuse.stall.row == stall.row
         {
             excuse.ends_at = Instant::now();
         }
@@ -179,7 +188,7 @@ impl Probe for HandlerHealth {
                 return Ok(());
             };
             let row = stall.read_row().await;
-            if row.is_some_and(|row| row.position == stall.position && row.has_failed_on_several()) {
+            if row.is_some_and(|row| row.position == stall.row.position && row.has_failed_on_several()) {
                 self.on_shared_failure(stall);
                 return Ok(());
             }

@@ -202,6 +202,26 @@ fn work_leaves_a_broken_replica_when_the_record_that_excused_it_is_committed() {
     });
 }
 
+#[test]
+#[ignore = "takes long"]
+fn a_bad_record_after_a_skipped_one_moves_nothing() {
+    run(seeds(2), async |cluster| {
+        let ledger = start(cluster, false).await;
+        ledger.state().bad = Some(1);
+        ledger.produce_in(0);
+        sleep(2 * MINUTE).await;
+        let terms = term_count(&ledger);
+        for bad in 2..5 {
+            ledger.state().bad = Some(bad);
+            ledger.database.set_position(NAME, "0", &(bad - 1).to_string());
+            ledger.produce_in(0);
+            sleep(MINUTE).await;
+        }
+        assert_eq!(term_count(&ledger), terms, "{:?}", ledger.state().terms);
+        Ok(())
+    });
+}
+
 /// One record comes every 20 s, each in another shard, so a successor cannot know that it would fail too.
 #[test]
 #[ignore = "takes long"]
