@@ -24,45 +24,34 @@ enum Access {
     Write,
 }
 
-/// Defines a script from a file, preceded by the shared helpers in `entry.lua`.
+/// Joins `entry.lua` and the named files of the folder `scripts`.
+macro_rules! source {
+    ($($file:literal),+) => {
+        concat!(include_str!("scripts/entry.lua"), $(include_str!(concat!("scripts/", $file, ".lua"))),+)
+    };
+}
+
+/// Defines a script from its files. It names only the helpers that it uses, because each process that meets
+/// `NOSCRIPT` sends the text, and the scripts of waiters are first needed in a peak.
 macro_rules! script {
-    ($name:ident, $file:literal, $batch_index:expr, $access:expr) => {
-        pub(crate) static $name: LazyLock<Script> = LazyLock::new(|| {
-            Script::new(
-                concat!(include_str!("scripts/entry.lua"), include_str!($file)),
-                $batch_index,
-                $access,
-            )
-        });
+    ($name:ident, [$($file:literal),+], $batch_index:expr, $access:expr) => {
+        pub(crate) static $name: LazyLock<Script> =
+            LazyLock::new(|| Script::new(source!($($file),+), $batch_index, $access));
     };
 }
 // Compares and swaps permanent entries, which are Redis strings.
-script!(SWAP, "scripts/swap.lua", Some(1), Access::Write);
+script!(SWAP, ["session", "full", "layout_1", "swap"], Some(1), Access::Write);
 // Compares and swaps expiring entries, which are fields of one Redis hash.
-script!(FIELD, "scripts/field.lua", Some(2), Access::Write);
-script!(GET, "scripts/get.lua", Some(3), Access::Read);
-script!(LIST, "scripts/list.lua", Some(4), Access::Read);
+script!(FIELD, ["full", "field"], Some(2), Access::Write);
+script!(GET, ["session", "layout_1", "get"], Some(3), Access::Read);
+script!(LIST, ["list"], Some(4), Access::Read);
 // A renewal never waits for a batch.
-script!(EXTEND, "scripts/extend.lua", None, Access::Write);
+script!(EXTEND, ["session", "full", "extend"], None, Access::Write);
 // Moves a lease or a fence mark (the highest accepted fencing token) from the old key layout to the current
 // one, unless it has changed since it was read.
-script!(MIGRATE, "scripts/migrate.lua", None, Access::Write);
-
-/// Defines a script for the head of a roster, preceded by the helpers in `entry.lua` and `line.lua`.
-macro_rules! roster_script {
-    ($name:ident, $file:literal, $access:expr) => {
-        pub(crate) static $name: LazyLock<Script> = LazyLock::new(|| {
-            let text = concat!(
-                include_str!("scripts/entry.lua"),
-                include_str!("scripts/line.lua"),
-                include_str!($file)
-            );
-            Script::new(text, None, $access)
-        });
-    };
-}
-roster_script!(HEAD, "scripts/head.lua", Access::Read);
-roster_script!(WAKE, "scripts/wake.lua", Access::Write);
+script!(MIGRATE, ["layout_1", "migrate"], None, Access::Write);
+script!(HEAD, ["line", "head"], None, Access::Read);
+script!(WAKE, ["line", "wake"], None, Access::Write);
 
 /// The script that runs a batch. It contains the batchable scripts as functions, whose order must match their
 /// `batch_index`.
@@ -74,8 +63,7 @@ static BATCH: LazyLock<Script> = LazyLock::new(|| {
         // The 2 must equal the `batch_index` of `FIELD`. `batch.lua` rereads the clock before each call of
         // that script, because fields are ordered by their creation time.
         "local protect, FIELD = pcall, 2\n",
-        include_str!("scripts/entry.lua"),
-        include_str!("scripts/together.lua"),
+        source!("session", "full", "layout_1", "together"),
         "local scripts = {function(KEYS, ARGV)\n",
         include_str!("scripts/swap.lua"),
         "end, function(KEYS, ARGV)\n",
@@ -104,7 +92,7 @@ const SCRIPT_HEADER_WORDS: usize = 3;
 const SCRIPT_HEADER_BYTES: usize = 52;
 
 impl Script {
-    /// Drops indentation and comment lines, because every caller that meets `NOSCRIPT` sends the text. So
+    /// Drops indentation and comment lines, because each process that meets `NOSCRIPT` sends the text. So
     /// `source` must have no string or comment that spans lines.
     fn new(source: &str, batch_index: Option<u8>, access: Access) -> Self {
         let lines = source.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with("--"));
@@ -230,6 +218,11 @@ impl Request {
         self.script.is_some()
     }
 
+    /// Returns the hash of the script that the request calls.
+    pub(crate) fn script_hash(&self) -> Option<&'static str> {
+        self.script.map(|script| script.hash.as_str())
+    }
+
     /// Returns the first key, by which a Cluster finds its server.
     pub(crate) fn first_key(&self) -> &[u8] {
         // In a plain command, the key follows the command's name.
@@ -237,6 +230,39 @@ impl Request {
         match self.cmd.args_iter().nth(position) {
             Some(Arg::Simple(key)) => key,
             _ => &[],
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Lua reports an unknown name only when it reaches it, which may take a full server.
+    #[test]
+    fn a_script_has_exactly_the_helpers_that_it_uses() {
+        let helpers: [(&str, &[&str]); 4] = [
+            ("local function is_orphaned(", &["NONE", "is_orphaned", "shown"]),
+            ("local function is_full(", &["is_full", "was_full"]),
+            ("local function is_layout_1(", &["TOMBSTONE", "is_layout_1"]),
+            ("local function line_up(", &["LABEL", "place_of", "first_places", "line_up"]),
+        ];
+        let scripts = [
+            (&SWAP, include_str!("scripts/swap.lua")),
+            (&FIELD, include_str!("scripts/field.lua")),
+            (&GET, include_str!("scripts/get.lua")),
+            (&LIST, include_str!("scripts/list.lua")),
+            (&EXTEND, include_str!("scripts/extend.lua")),
+            (&MIGRATE, include_str!("scripts/migrate.lua")),
+            (&HEAD, include_str!("scripts/head.lua")),
+            (&WAKE, include_str!("scripts/wake.lua")),
+            (&BATCH, &BATCH.text),
+        ];
+        for (script, body) in scripts {
+            for (definition, names) in helpers {
+                let is_used = names.iter().any(|name| body.contains(name));
+                assert_eq!(script.text.contains(definition), is_used, "{definition} in\n{}", script.text);
+            }
         }
     }
 }
