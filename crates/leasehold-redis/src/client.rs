@@ -16,6 +16,7 @@
 //! sentinels    asks the sentinels for the primary, before connecting and after each answer
 //! servers      opens connections
 //! shards       detects a proxy with several servers behind it
+//! uploads      sends the source of a script once for all concurrent callers
 //! ```
 //!
 //! A request on the shared connection continues after its caller has stopped waiting, so that a silent
@@ -42,6 +43,7 @@ mod replicas;
 mod sentinels;
 mod servers;
 mod shards;
+mod uploads;
 
 pub(crate) use connection::Connection;
 

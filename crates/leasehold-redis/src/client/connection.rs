@@ -1,6 +1,9 @@
 //! A connection for requests: to one server, or to a Cluster.
 
-use super::cluster::{self, Cluster};
+use super::{
+    cluster::{self, Cluster},
+    uploads::Uploads,
+};
 use crate::{config::Wait, script::Request};
 use leasehold_core::{
     Moment,
@@ -16,7 +19,7 @@ use tokio::sync::Mutex;
 #[derive(Clone)]
 pub(crate) enum Connection {
     /// A connection to one server, which may be a primary that the sentinels have named.
-    Server(MultiplexedConnection, Option<NamedPrimary>),
+    Server(MultiplexedConnection, Option<NamedPrimary>, Uploads),
     Cluster(Cluster),
 }
 
@@ -37,7 +40,7 @@ pub(super) struct Confirmation {
 impl Connection {
     /// Records the server as the primary that the sentinels have named.
     pub(super) fn with_sentinel_host(mut self, host: Host) -> Self {
-        if let Self::Server(_, primary) = &mut self {
+        if let Self::Server(_, primary, _) = &mut self {
             *primary = Some(NamedPrimary { host: host.into(), confirmation: Arc::default() });
         }
         self
@@ -45,7 +48,7 @@ impl Connection {
 
     pub(super) const fn named_primary(&self) -> Option<&NamedPrimary> {
         match self {
-            Self::Server(_, primary) => primary.as_ref(),
+            Self::Server(_, primary, _) => primary.as_ref(),
             Self::Cluster(_) => None,
         }
     }
@@ -59,7 +62,7 @@ impl Connection {
     /// the leases in use.
     pub(super) fn apply_limits(&mut self, limits: &Limits) {
         match self {
-            Self::Server(connection, _) => connection.set_response_timeout(limits.response()),
+            Self::Server(connection, ..) => connection.set_response_timeout(limits.response()),
             Self::Cluster(connection) => connection.limit = limits.request(),
         }
     }
@@ -67,25 +70,33 @@ impl Connection {
     /// Lengthens the timeout of this handle if the current task is renewing a lease. Has no effect in a
     /// Cluster.
     pub(super) fn apply_caller_limit(&mut self, limits: &Limits) {
-        if let Self::Server(connection, _) = self {
+        if let Self::Server(connection, ..) = self {
             connection.set_response_timeout(limits.for_caller(limits.response()));
         }
     }
 
     /// Sends a request. If the server does not have the script, resends the request with the script's source
-    /// instead of its hash.
+    /// instead of its hash, unless another caller's source is already on its way.
     pub(crate) async fn execute(&mut self, request: &Request) -> Result<Value, RedisError> {
-        match self.send(&request.cmd).await {
-            Err(error) if error.kind() == ErrorKind::Server(ServerErrorKind::NoScript) => {
-                self.send(&request.with_text()).await
-            }
-            answer => answer,
+        let mut answer = self.send(&request.cmd).await;
+        if !lacks_script(&answer) {
+            return answer;
         }
+        let upload = match self {
+            Self::Server(.., uploads) => request.script_hash().and_then(|hash| uploads.begin(hash)),
+            // Another caller's source may go to another node.
+            Self::Cluster(_) => return self.send(&request.with_text()).await,
+        };
+        if upload.is_none() {
+            // This queues behind the source. It fails again if a proxy leads the two to different servers.
+            answer = self.send(&request.cmd).await;
+        }
+        if lacks_script(&answer) { self.send(&request.with_text()).await } else { answer }
     }
 
     async fn send(&mut self, cmd: &Cmd) -> Result<Value, RedisError> {
         match self {
-            Self::Server(connection, _) => match connection.send_packed_command(cmd).await? {
+            Self::Server(connection, ..) => match connection.send_packed_command(cmd).await? {
                 // An error nested in an answer is left to the caller, because it concerns only one of several
                 // entries.
                 Value::ServerError(error) => Err(error.into()),
@@ -110,7 +121,7 @@ impl Connection {
         pipeline.cmd("WAIT").arg(wait.replicas).arg(timeout_ms);
 
         let mut answers = match self {
-            Self::Server(connection, _) => {
+            Self::Server(connection, ..) => {
                 connection.send_packed_commands(&pipeline, 0, pipeline.len()).await?
             }
             Self::Cluster(connection) => {
@@ -122,4 +133,8 @@ impl Connection {
         let answer = answers.pop().unwrap_or(Value::Nil).extract_error()?;
         Ok((answer, replica_count.and_then(|count| Ok(u32::from_redis_value(count)?))))
     }
+}
+
+fn lacks_script(answer: &Result<Value, RedisError>) -> bool {
+    answer.as_ref().is_err_and(|error| error.kind() == ErrorKind::Server(ServerErrorKind::NoScript))
 }

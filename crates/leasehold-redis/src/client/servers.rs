@@ -1,6 +1,6 @@
 //! Builds clients of the `redis` crate from a [`Config`], and opens their connections within the time limits.
 
-use super::{cluster::Cluster, connection::Connection, pubsub};
+use super::{cluster::Cluster, connection::Connection, pubsub, uploads::Uploads};
 use crate::{
     config::{Config, Target},
     error::{connect_error, is_from_server, setup_error, timeout_error},
@@ -211,7 +211,7 @@ impl Servers {
             // A Unix socket needs no name resolution.
             _ => open(options).await?,
         };
-        Ok(Connection::Server(connection, None))
+        Ok(Connection::Server(connection, None, Uploads::default()))
     }
 
     /// Opens a pub/sub connection to `server`, with further attempts while it is silent.

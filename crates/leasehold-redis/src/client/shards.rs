@@ -236,7 +236,7 @@ impl Client {
     /// inconclusive probe keeps the result of an earlier connection.
     async fn run_step(&self, connection: Connection, done: usize, goal: usize) -> Result<usize, RedisError> {
         // With a Cluster or sentinels, the topology is known from the address.
-        let Connection::Server(mut connection, None) = connection else { return Ok(PROBE_KEY_COUNT) };
+        let Connection::Server(mut connection, None, _) = connection else { return Ok(PROBE_KEY_COUNT) };
         let count = goal - done;
         let mut result =
             self.detect_topology(&mut connection, &self.random_key(), ProbeKey::Temporary, count).await;

@@ -3,7 +3,7 @@
 use crate::{
     common::{
         TTL, acquire_all, behind_a_proxy, calls, exists, fresh, lease, numbered, open, refused, release,
-        request, win_all, won,
+        request, script_runs, win_all, won,
     },
     deployments::{ACL, add_user},
 };
@@ -28,9 +28,9 @@ crate::common::on_each_version!(
 );
 
 async fn in_scripts<T>(count: u64, server: &RedisServer, crowd: impl Future<Output = T>) -> T {
-    let before = calls(server, "evalsha");
+    let before = script_runs(server);
     let answers = crowd.await;
-    assert_eq!(calls(server, "evalsha") - before, count, "{}", std::any::type_name::<T>());
+    assert_eq!(script_runs(server) - before, count, "{}", std::any::type_name::<T>());
     answers
 }
 

@@ -171,6 +171,12 @@ pub(crate) fn calls(server: &RedisServer, command: &str) -> u64 {
     statistic(server, &format!("cmdstat_{command}:calls=")).unwrap_or(0)
 }
 
+/// How many scripts a server has run, whether it had them already or not. Those of a probe for shards count too.
+pub(crate) fn script_runs(server: &RedisServer) -> u64 {
+    let refusals = statistic(server, "errorstat_NOSCRIPT:count=").unwrap_or(0);
+    calls(server, "evalsha") + calls(server, "eval") - refusals
+}
+
 /// How many connections a server has accepted, including the one for this question.
 pub(crate) fn connections_made(server: &RedisServer) -> u64 {
     statistic(server, "total_connections_received:").unwrap()

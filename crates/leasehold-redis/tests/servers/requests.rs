@@ -1,10 +1,10 @@
 //! How many requests and round trips a store needs.
 
-use crate::common::{behind_a_proxy, fresh, lease, open, request, win, won};
-use leasehold_core::{AcquireRequest, LeaseState, LeaseStore, ReleaseOptions, Scope};
+use crate::common::{TTL, behind_a_proxy, calls, fresh, lease, numbered, open, request, win, won};
+use leasehold_core::{AcquireRequest, LeaseState, LeaseStore, ReleaseOptions, Roster, Scope};
 use leasehold_testkit::{
     faults::Framing,
-    steps::{requests_of_a_turn, until},
+    steps::{candidacy, requests_of_a_turn, until},
 };
 use std::time::Duration;
 
@@ -38,7 +38,7 @@ async fn a_turn_in_a_line_costs_seven_requests() {
     assert_eq!(requests_of_a_turn(&store, || proxy.commands()).await, 7);
 }
 
-/// Every caller that meets `NOSCRIPT` sends the text, perhaps over a saturated link.
+/// Each process that meets `NOSCRIPT` sends the text, perhaps over a saturated link.
 #[tokio::test]
 async fn a_script_is_sent_without_its_comments() {
     let (server, store) = fresh().await;
@@ -47,6 +47,26 @@ async fn a_script_is_sent_without_its_comments() {
     let stats = server.cli(&["INFO", "stats"]).text();
     let bytes = stats.lines().find_map(|line| line.strip_prefix("total_net_input_bytes:")).unwrap();
     assert!(bytes.parse::<u32>().unwrap() < 7_000, "{bytes} bytes");
+}
+
+/// Waiters leave their rosters with one call each, and in a peak many at once.
+#[tokio::test]
+async fn callers_that_meet_noscript_together_send_the_text_once() {
+    let (server, store) = fresh().await;
+    let leavers: Vec<_> = numbered("job", 20).iter().map(|name| (candidacy(name, "me"), 4)).collect();
+    // In the second round, the first upload has ended.
+    for _ in 0..2 {
+        for (candidacy, _) in &leavers {
+            store.announce(candidacy, TTL).await.unwrap();
+        }
+        server.cli(&["SCRIPT", "FLUSH"]);
+        let before = calls(&server, "eval");
+        store.withdraw_and_wake(&leavers).await.unwrap();
+        assert_eq!(calls(&server, "eval") - before, 1);
+        for (candidacy, _) in &leavers {
+            assert!(store.candidates(&candidacy.name).await.unwrap().is_empty());
+        }
+    }
 }
 
 /// The store and the proxy share one thread, so commands that are sent together arrive as one chunk.
