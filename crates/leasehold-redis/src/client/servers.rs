@@ -5,7 +5,7 @@ use crate::{
     config::{Config, Target},
     error::{connect_error, is_from_server, setup_error, timeout_error},
 };
-use futures_util::future::join_all;
+use futures_util::future::{FutureExt, join_all};
 use leasehold_core::{
     StoreErrorKind,
     driver::{
@@ -168,7 +168,8 @@ impl Servers {
         dialer: &Dialer,
     ) -> Result<Connection, DriverError> {
         dialer.doubt();
-        let attempt = || self.handshake(server, response_timeout, dialer);
+        // Without the box, the futures of some callers nest too deeply for the compiler on Windows.
+        let attempt = || self.handshake(server, response_timeout, dialer).boxed();
         self.with_connect_timeout(self.handshake_round_trips(), attempt).await
     }
 
