@@ -16,6 +16,57 @@ pub struct Key {
     pub source: String,
 }
 
+/// The kinds of obstacle.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Cause {
+    /// The handler or its commit has failed for a batch.
+    Record,
+    /// The handler's `resume` has failed.
+    Resume,
+    /// The source does not continue at the offset, or has broken its contract.
+    Gap,
+    /// The feed has records, and nobody has said where to start.
+    Start,
+    /// The source cannot be read.
+    Source,
+    /// One of the consumer's own statements has failed.
+    Database,
+}
+
+impl Cause {
+    /// Returns the value for the row, logs and metrics.
+    #[must_use]
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::Record => "record",
+            Self::Resume => "resume",
+            Self::Gap => "gap",
+            Self::Start => "start",
+            Self::Source => "source",
+            Self::Database => "database",
+        }
+    }
+
+    /// Returns `None` for a value that only a later release knows.
+    #[must_use]
+    pub fn parse(text: &str) -> Option<Self> {
+        let all = [Self::Record, Self::Resume, Self::Gap, Self::Start, Self::Source, Self::Database];
+        all.into_iter().find(|cause| cause.as_str() == text)
+    }
+
+    /// Returns whether the user's handler has failed.
+    #[must_use]
+    pub const fn is_handler(self) -> bool {
+        matches!(self, Self::Record | Self::Resume)
+    }
+
+    /// Returns whether the fault usually hits all partitions at once.
+    #[must_use]
+    pub const fn is_outage(self) -> bool {
+        matches!(self, Self::Source | Self::Database)
+    }
+}
+
 /// What is stored about one partition.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Row {
@@ -78,10 +129,19 @@ impl Row {
         ]
     }
 
-    /// Returns whether several replicas have met the obstacle, which is then the fault of none.
+    /// Returns the kind of the obstacle, if there is one and this release knows it.
     #[must_use]
-    pub fn has_failed_on_several(&self) -> bool {
-        self.failed_on.as_ref().is_some_and(|replicas| replicas.lines().count() > 1)
+    pub fn known_cause(&self) -> Option<Cause> {
+        Cause::parse(self.cause.as_deref()?)
+    }
+
+    /// Returns whether the handlers of several replicas have failed at this position, which is then the fault
+    /// of none. An operator's skip leaves the report of the previous position in the row.
+    #[must_use]
+    pub fn has_failed_in_several_handlers(&self) -> bool {
+        self.known_cause().is_some_and(Cause::is_handler)
+            && self.skip_to.as_ref() != Some(&self.position)
+            && self.failed_on.as_ref().is_some_and(|replicas| replicas.lines().count() > 1)
     }
 }
 
@@ -131,4 +191,24 @@ pub trait Destination: Resource<Handle: Sync> + Clone {
     /// Reads the row without a term. The result may be out of date.
     #[doc(hidden)]
     fn peek(&self, key: &Key) -> impl Future<Output = Result<Option<Row>, FencedError>> + Send;
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_several_handlers_at_the_present_position_share_a_failure() {
+        let is_shared = |position: &str, cause: &str, failed_on: &str| {
+            let (cause, failed_on) = (Some(cause.to_owned()), Some(failed_on.to_owned()));
+            Row { skip_to: Some("8".to_owned()), cause, failed_on, ..Row::at(position) }
+                .has_failed_in_several_handlers()
+        };
+        assert!(is_shared("7", "record", "a\nb") && is_shared("7", "resume", "a\nb"));
+        assert!(!is_shared("7", "record", "a"));
+        assert!(!is_shared("8", "record", "a\nb"), "the record was skipped");
+        for cause in ["gap", "start", "source", "database", "of a later release"] {
+            assert!(!is_shared("7", cause, "a\nb"), "{cause}");
+        }
+    }
 }

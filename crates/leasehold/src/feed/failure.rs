@@ -2,54 +2,9 @@
 
 use crate::{BoxError, observe::failure::truncate, term::panic_text};
 use futures_util::FutureExt;
+use leasehold_core::feed::destination::Cause;
 use std::{fmt::Display, panic::AssertUnwindSafe, time::Duration};
 use tokio::time::timeout;
-
-/// The kinds of obstacle.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Cause {
-    /// The handler or its commit has failed for a batch.
-    Record,
-    /// The handler's `resume` has failed.
-    Resume,
-    /// The source does not continue at the offset, or has broken its contract.
-    Gap,
-    /// The feed has records, and nobody has said where to start.
-    Start,
-    /// The source cannot be read.
-    Source,
-    /// One of the consumer's own statements has failed.
-    Database,
-}
-
-impl Cause {
-    /// Returns the value for the row, logs and metrics.
-    pub(super) const fn as_str(self) -> &'static str {
-        match self {
-            Self::Record => "record",
-            Self::Resume => "resume",
-            Self::Gap => "gap",
-            Self::Start => "start",
-            Self::Source => "source",
-            Self::Database => "database",
-        }
-    }
-
-    /// Returns `None` for a value that only a later release knows.
-    pub(super) fn parse(text: &str) -> Option<Self> {
-        let all = [Self::Record, Self::Resume, Self::Gap, Self::Start, Self::Source, Self::Database];
-        all.into_iter().find(|cause| cause.as_str() == text)
-    }
-
-    pub(super) const fn is_handler(self) -> bool {
-        matches!(self, Self::Record | Self::Resume)
-    }
-
-    /// Returns whether the fault usually hits all partitions at once.
-    pub(super) const fn is_outage(self) -> bool {
-        matches!(self, Self::Source | Self::Database)
-    }
-}
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Failure {

@@ -17,12 +17,9 @@ mod batch_size;
 #[cfg(test)]
 mod tests;
 
-use super::{
-    failure::{Cause, Failure},
-    settings::Settings,
-};
+use super::{failure::Failure, settings::Settings};
 use batch_size::BatchSize;
-use leasehold_core::feed::destination::{OLDEST, Row, UNDECIDED};
+use leasehold_core::feed::destination::{Cause, OLDEST, Row, UNDECIDED};
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -165,23 +162,20 @@ impl Machine {
 
     /// Returns whether an operator must choose the start, because records may have been trimmed meanwhile.
     pub(super) fn awaits_start(&self) -> bool {
-        self.has_had_position || self.stored_cause() == Some(Cause::Start)
-    }
-
-    fn stored_cause(&self) -> Option<Cause> {
-        Cause::parse(self.row.cause.as_deref()?)
+        self.has_had_position || self.row.known_cause() == Some(Cause::Start)
     }
 
     /// Returns what the row should say.
     pub(super) fn report(&self) -> Row {
         let cleared = Row { batch_id: self.row.batch_id.clone(), ..Row::at(&self.row.position) };
         let Some(stall) = &self.stall else { return cleared };
-        if stall.cause.is_outage() && self.stored_cause().is_some_and(|cause| !cause.is_outage()) {
+        if stall.cause.is_outage() && self.row.known_cause().is_some_and(|cause| !cause.is_outage()) {
             // The outage will pass, and the stored obstacle will still be there.
             return self.row.clone();
         }
 
-        let is_same_obstacle = self.stored_cause() == Some(stall.cause) && self.row.skip_to == stall.skip_to;
+        let is_same_obstacle =
+            self.row.known_cause() == Some(stall.cause) && self.row.skip_to == stall.skip_to;
         let mut failed_on = Vec::new();
         if is_same_obstacle && let Some(replicas) = &self.row.failed_on {
             failed_on.extend(replicas.lines().filter(|replica| *replica != self.replica));
@@ -225,8 +219,8 @@ impl Machine {
     fn on_first_position(&mut self) {
         self.clear_stall();
         // Any other stall in the row may still hold.
-        self.is_report_due = self.stored_cause() == Some(Cause::Start);
-        if self.stored_cause().is_some_and(Cause::is_handler) {
+        self.is_report_due = self.row.known_cause() == Some(Cause::Start);
+        if self.row.known_cause().is_some_and(Cause::is_handler) {
             self.failures = STALL_AFTER - 1;
             self.batch_size.on_failure(1);
         }

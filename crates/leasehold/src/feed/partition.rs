@@ -2,7 +2,7 @@
 //! to the machine, and what the machine makes of it to the replica's health and to the telemetry.
 
 use super::{
-    failure::{Cause, Failure, call},
+    failure::{Failure, call},
     machine::{Loaded, Machine},
     settings::{Settings, validate_key},
     source::source_failure,
@@ -19,7 +19,7 @@ use leasehold_core::{
     AttemptId, Mark, ResourceName,
     feed::{
         Gap,
-        destination::{Key, Row},
+        destination::{Cause, Key, Row},
     },
 };
 use std::{
@@ -221,7 +221,7 @@ impl Partition {
         self.has_given_evidence = true;
         let stall =
             Stall { key: self.key.clone(), row: self.machine.report(), database: self.database.clone() };
-        if stall.row.has_failed_on_several() {
+        if stall.row.has_failed_in_several_handlers() {
             self.handler_health.on_shared_failure(stall);
         } else {
             self.handler_health.on_stall(stall, &failure.error);

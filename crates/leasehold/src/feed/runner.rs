@@ -2,7 +2,7 @@
 
 use super::{
     Handler,
-    failure::{Cause, Failure, call},
+    failure::{Failure, call},
     machine::{Loaded, Step},
     partition::{Halt, Partition},
     settings::{Settings, validate_offset},
@@ -13,7 +13,7 @@ use leasehold_core::{
     BoxFuture, FencedError,
     feed::{
         Record, Source,
-        destination::{Destination, Key, OLDEST, Row},
+        destination::{Cause, Destination, Key, OLDEST, Row},
     },
 };
 use std::{sync::Arc, time::Duration};

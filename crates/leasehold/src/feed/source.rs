@@ -1,7 +1,7 @@
 //! Checks whether a source can be reached, and what it returns.
 
 use super::{
-    failure::{Cause, Failure, catch_panic},
+    failure::{Failure, catch_panic},
     settings::validate_offset,
 };
 use crate::{
@@ -11,7 +11,7 @@ use crate::{
 };
 use leasehold_core::{
     BoxFuture, FencedError,
-    feed::{Gap, Source},
+    feed::{Gap, Source, destination::Cause},
 };
 use std::{collections::HashSet, sync::Arc};
 

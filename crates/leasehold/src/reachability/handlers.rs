@@ -188,7 +188,9 @@ impl Probe for HandlerHealth {
                 return Ok(());
             };
             let row = stall.read_row().await;
-            if row.is_some_and(|row| row.position == stall.row.position && row.has_failed_on_several()) {
+            if row
+                .is_some_and(|row| row.position == stall.row.position && row.has_failed_in_several_handlers())
+            {
                 self.on_shared_failure(stall);
                 return Ok(());
             }

@@ -202,6 +202,26 @@ fn work_leaves_a_broken_replica_when_the_record_that_excused_it_is_committed() {
     });
 }
 
+/// When the handler fails, the row still names the two replicas that could not read the source.
+#[test]
+#[ignore = "takes long"]
+fn an_outage_of_the_source_does_not_excuse_a_broken_handler() {
+    run(seeds(2), async |cluster| {
+        let ledger = start(cluster, false).await;
+        ledger.state().unreadable = vec![0];
+        sleep(30 * SECOND).await;
+        let first = ledger.holders()[&0].clone();
+        cluster.stop(&first).await;
+        sleep(2 * MINUTE).await;
+
+        let broken = ledger.holders()[&0].clone();
+        ledger.break_handlers(&[&broken]);
+        ledger.produce_in(0);
+        ledger.state().unreadable.clear();
+        ledger.until_complete(2 * MINUTE).await
+    });
+}
+
 #[test]
 #[ignore = "takes long"]
 fn a_bad_record_after_a_skipped_one_moves_nothing() {
