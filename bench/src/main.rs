@@ -56,7 +56,6 @@ mod cores;
 mod crontab;
 mod crowd;
 mod entities;
-#[cfg(feature = "unreleased")]
 mod feeds;
 mod fenced;
 mod fences;
@@ -162,7 +161,6 @@ fn measure(parts: &[&str]) -> anyhow::Result<Table> {
             "history" => entities::history::run(&mut table)?,
             "bytes" => entities::bytes::run(&mut table)?,
             "check" => check::run(&mut table),
-            #[cfg(feature = "unreleased")]
             "feeds" => feeds::run(&mut table)?,
             "fenced" => fenced::run(&mut table)?,
             "opened" => fences::opened::run(&mut table)?,

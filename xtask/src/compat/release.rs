@@ -35,7 +35,7 @@ const CHANGES: (&str, &str) = (
 );
 
 pub(crate) const LAST: Release = Release {
-    commit: "c97a501d2792b9260b60477fdbc8d8a75243ec58",
+    commit: "402b3d5607935c49d27a8c9558c3ed1ccbf0e809",
     targets: "--bin=leasehold --bin=counter --bin=counter-0-1-3 --example=entities --example=messages --example=histories --example=changes",
     added: &[ENTITIES, MESSAGES, HISTORIES, CHANGES],
 };
@@ -71,7 +71,7 @@ pub(super) const WITHOUT_MESSAGES: Release = Release {
     targets: "--bin=counter --bin=counter-0-1-3 --example=entities",
     added: &[ENTITIES],
 };
-/// The first release with today's layouts. A rollback to it is promised.
+/// The first release with today's layouts.
 pub(super) const OLDEST_IN_A_FLEET: Release = Release {
     commit: "393a63549bdc22546d9033d71919d45fdcb305f5",
     targets: "--bin=leasehold --example=invoices",

@@ -1,5 +1,6 @@
 //! What the releases have stored opens whole. `tests/stored/write.sh` has made the fixtures with their programs.
 
+mod failures;
 mod hints;
 mod pauses;
 mod postgres;
@@ -27,6 +28,8 @@ const WITH_DRAINS: &str = "427325e";
 const WITH_SHARERS: &str = "cdfd798";
 /// It adds the records of seats, barriers, lulls, quiet traffic, and the strikes and pauses of shards.
 const WITH_BARRIERS: &str = "b141436";
+/// It adds the failures of workers, and the labels by which waiters are woken.
+const WITH_FAILURES: &str = "402b3d5";
 const NOTED: &str = "noted {ä}%";
 const RESOURCE: &str = "disk:{ö}";
 const MIGRATE: &[&str] = &["doctor", "--migrate"];
@@ -116,7 +119,7 @@ fn assert_whole(url: &str, release: &str, store: &str) {
         let now = done(url, &["schedule", "history", "failing", "--json", "--stderr"]);
         assert_included(&now, &fixture(release, &format!("{store}.history.json")));
     }
-    if [WITH_SHARERS, WITH_BARRIERS].contains(&release) {
+    if [WITH_SHARERS, WITH_BARRIERS, WITH_FAILURES].contains(&release) {
         for (name, end) in [("shared-released", "released"), ("shared-expired", "expired")] {
             let printed = next(name);
             let (token, predecessor) = printed.trim().split_once(' ').unwrap();

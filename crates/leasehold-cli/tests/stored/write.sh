@@ -14,6 +14,8 @@ has_loads() { [[ $("$program" elect --help) == *--balance-by-load* ]]; }
 # Barriers, lulls and quiet traffic came with the same release as this flag.
 has_pauses() { [[ $("$program" elect --help) == *--pause-after-crashes* ]]; }
 has_console() { "$program" ui --help &>/dev/null; }
+# The failures of workers and the labels of waiters came with no flag.
+has_failures() { printf '%s\n' 'leasehold 0.1.12' "$("$program" --version)" | sort --version-sort --check=quiet; }
 
 # Waits until the status of a name has this text.
 await() { until [[ $("$program" status "$1" --json) == *"$2"* ]]; do sleep 0.1; done; }
@@ -47,6 +49,11 @@ fill() {
     "$program" slot failing --replica web-1 --at 2020-03-01T02:00Z --attempts 2 --keep-stderr 5 -- \
       sh -c 'echo "no \"disk\" ä" >&2; exit 3' || true
     "$program" schedule history failing --json --stderr >"$1.history.json"
+  fi
+  if has_failures; then
+    "$program" elect failed --replica web-1 -- sh -c 'exit 3' &
+    await failed '"failures":3'
+    kill $! && wait $!
   fi
   sleep 4
   "$program" status --json >"$1.status.json"
@@ -198,6 +205,17 @@ if has_console; then
   "$program" run polled --limit 1 --replica waiter --store "$postgres?connections=1" -- true &
   await polled '"replica":"waiter"'
   psql "$postgres" --no-align --tuples-only --command="SELECT item FROM leasehold.entry WHERE value LIKE '%\"waiter\"%'" >long-turn.txt
+  kill $(jobs -p) && wait
+fi
+
+# The label by which the server wakes a waiter.
+if has_failures; then
+  "$program" run woken --replica holder -- sleep 1000 &
+  await woken '"replica":"holder"'
+  "$program" run woken --replica waiter -- true &
+  await woken '"replica":"waiter"'
+  psql "$postgres" --no-align --tuples-only --command="SELECT item, value FROM leasehold.entry
+    WHERE name = 'woken' AND value LIKE '%\"waiter\"%'" >label.txt
   kill $(jobs -p) && wait
 fi
 

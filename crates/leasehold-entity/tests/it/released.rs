@@ -57,12 +57,13 @@ use std::{
     process::{Command, Stdio},
 };
 
-/// The folders of the recordings: 0.1.4, 0.1.5, 0.1.6, 0.1.7, and 0.1.8.
+/// The folders of the recordings: 0.1.4, 0.1.5, 0.1.6, 0.1.7, 0.1.8, and 0.1.12.
 const WITHOUT_MESSAGES: &str = "dcc7307";
 const WITH_MESSAGES: &str = "7c64444";
 const WITH_HISTORIES: &str = "dd4909c";
 const WITH_BULK_SENDS: &str = "427325e";
 const WITH_KEPT_FIELDS: &str = "cdfd798";
+const WITH_FILTERS: &str = "402b3d5";
 /// The variables in which `cargo xtask release` names a program of a release.
 const LAST: &str = "LEASEHOLD_RELEASED";
 const LAST_WITHOUT_SHARERS: &str = "LEASEHOLD_RELEASED_427325E";

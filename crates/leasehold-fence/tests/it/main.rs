@@ -28,6 +28,8 @@ mod http;
 mod idempotent;
 #[cfg(feature = "object")]
 mod object;
+#[cfg(all(feature = "redis", feature = "sqlite", feature = "sqlx"))]
+mod offsets_of_a_release;
 #[cfg(all(
     feature = "file",
     feature = "http",

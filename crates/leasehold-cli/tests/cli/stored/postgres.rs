@@ -4,7 +4,7 @@ use super::*;
 use crate::{cases::in_turn, launch::block_on};
 use leasehold_testkit::{
     postgres::{Postgres, PostgresServer},
-    steps::blocking_eventually,
+    steps::{blocking_eventually, blocking_poll},
 };
 
 /// The cases take turns, because the name of the schema is in the fixtures.
@@ -24,6 +24,8 @@ fn the_schemas_of_all_releases_open_whole() {
         opens(WITH_DRAINS),
         opens(WITH_SHARERS),
         opens(WITH_BARRIERS),
+        opens(WITH_FAILURES),
+        a_waiter_is_labelled_as_a_release_labelled_it(&server),
         a_waiter_that_polls_asks_for_a_long_turn_as_a_release_did(&server),
         layout_1_is_migrated_with_its_owner_grants_and_triggers(&server),
         the_functions_of_fences_are_replaced_and_keep_their_marks(&server),
@@ -58,6 +60,29 @@ fn a_waiter_that_polls_asks_for_a_long_turn_as_a_release_did(server: &PostgresSe
     let ids = || server.sql(r#"SELECT item FROM leasehold.entry WHERE value LIKE '%"waiter"%'"#);
     assert_eq!(&fixture(WITH_CAUSES, "long-turn.txt")[TURN], "74726e07d0");
     blocking_eventually("it asks for the same turn", || ids().lines().any(|id| &id[TURN] == "74726e07d0"));
+}
+
+/// The commands are those by which `write.sh` has made `label.txt`. The scripts and statements of either release
+/// wake the waiters of the other by the places of these digits.
+fn a_waiter_is_labelled_as_a_release_labelled_it(server: &PostgresServer) {
+    let url = stored(server, WITH_FAILURES);
+    let start =
+        |replica| Running::start(on(&url, &["run", "woken", "--ttl=60s", replica, "--", "sleep", "100"]));
+    let _holder = start("--replica=holder");
+    blocking_eventually("the lock is held", || {
+        output(&mut on(&url, &["status", "woken"])).1.contains("holder")
+    });
+    let _waiter = start("--replica=waiter");
+    // The address and the queue, which follow the rank, are random.
+    let shape = |line: &str| {
+        let (id, value) = line.trim().split_once('|').unwrap();
+        format!("{} {} {}", &id[26..], &value[..17], &value[33..])
+    };
+    let line = blocking_poll("it waits", || {
+        let line = server.sql(r#"SELECT item, value FROM leasehold.entry WHERE value LIKE '%"waiter"%'"#);
+        (!line.is_empty()).then_some(line)
+    });
+    assert_eq!(shape(&line), shape(&fixture(WITH_FAILURES, "label.txt")));
 }
 
 fn layout_1_is_migrated_with_its_owner_grants_and_triggers(server: &PostgresServer) {

@@ -23,9 +23,16 @@ async fn stored(release: &str) -> (RedisServer, String) {
 #[tokio::test]
 #[ignore = "needs Redis"]
 async fn layout_2_opens_whole_and_a_later_one_is_refused() {
-    for release in
-        [WITH_GROUPS, WITH_HISTORY, WITH_JOB_VERSIONS, WITH_CAUSES, WITH_DRAINS, WITH_SHARERS, WITH_BARRIERS]
-    {
+    for release in [
+        WITH_GROUPS,
+        WITH_HISTORY,
+        WITH_JOB_VERSIONS,
+        WITH_CAUSES,
+        WITH_DRAINS,
+        WITH_SHARERS,
+        WITH_BARRIERS,
+        WITH_FAILURES,
+    ] {
         let (_server, url) = stored(release).await;
         assert_whole(&url, release, "redis");
     }

@@ -36,6 +36,7 @@ fn layout_2_opens_whole() {
         WITH_DRAINS,
         WITH_SHARERS,
         WITH_BARRIERS,
+        WITH_FAILURES,
     ] {
         let (_dir, _db, url) = stored(release);
         assert_whole(&url, release, "sqlite");

@@ -1,5 +1,5 @@
 //! What came with release 0.1.6: the mark among the events of a key, which says that a task has started. The later recordings
-//! have the same conversation, with a subscription whose request stays open.
+//! have the same conversation, with a subscription whose request stays open. Since 0.1.12, it has a filter of keys.
 //!
 //! `tests/stored/write.sh` builds this file with the libraries of a release, and runs [`main`].
 
@@ -98,8 +98,8 @@ pub(super) async fn main() {
     conversation::record::<Jobs>(&PathBuf::from(std::env::args().nth(1).unwrap())).await;
 }
 
-fn folders() -> [PathBuf; 3] {
-    ["dd4909c", "427325e", "cdfd798"]
+fn folders() -> [PathBuf; 4] {
+    ["dd4909c", "427325e", "cdfd798", "402b3d5"]
         .map(|release| Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/stored").join(release))
 }
 

@@ -1,7 +1,8 @@
 //! The databases of the releases open whole, each with the leases that it kept too.
 
 use super::{
-    Replica, WITH_BULK_SENDS, WITH_HISTORIES, WITH_KEPT_FIELDS, WITH_MESSAGES, WITHOUT_MESSAGES, fixture,
+    Replica, WITH_BULK_SENDS, WITH_FILTERS, WITH_HISTORIES, WITH_KEPT_FIELDS, WITH_MESSAGES,
+    WITHOUT_MESSAGES, fixture,
     stored_change::assert_bulk_sends_go_on,
     stored_fields::assert_kept_fields_are_read_and_written_alike,
     stored_history::assert_journals_go_on,
@@ -91,13 +92,16 @@ async fn with_each_installation(release: &str, check: impl AsyncFn(&Cluster, &st
     let server = cluster.server();
     server
         .sql("CREATE ROLE keeper LOGIN; CREATE ROLE app LOGIN; GRANT CREATE ON DATABASE postgres TO keeper");
+    // A dump can be longer than an argument of `psql` may be.
+    let dump = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&dump, format!("SET ROLE keeper; {}", fixture(release, "postgres.sql"))).unwrap();
     let restore = || {
         server.sql("DROP SCHEMA IF EXISTS leasehold, leasehold_entity CASCADE");
-        server.sql(&format!("SET ROLE keeper; {}", fixture(release, "postgres.sql")));
+        server.sql(&format!("\\i '{}'", dump.path().display()));
     };
     let app = url_of(server, "app");
 
-    if [WITH_HISTORIES, WITH_BULK_SENDS, WITH_KEPT_FIELDS].contains(&release) {
+    if [WITH_HISTORIES, WITH_BULK_SENDS, WITH_KEPT_FIELDS, WITH_FILTERS].contains(&release) {
         restore();
         // A program that calls this at each start goes on working without the right to change the schema.
         Storage::install(&app).await.unwrap();
@@ -164,19 +168,26 @@ async fn postgres_schemas_of_revision_2_open_whole_as_they_are_and_after_an_inst
     .await;
 }
 
-async fn assert_whole_with_kept_fields(cluster: &Cluster, url: &str) {
-    Box::pin(assert_revision_2_is_whole(cluster, url, WITH_KEPT_FIELDS)).await;
+async fn assert_whole_with_kept_fields(cluster: &Cluster, url: &str, release: &str) {
+    Box::pin(assert_revision_2_is_whole(cluster, url, release)).await;
     assert_kept_fields_are_read_and_written_alike(cluster, url).await;
 }
 
 #[tokio::test]
 async fn a_sqlite_file_with_kept_fields_opens_whole() {
-    let (cluster, url) = sqlite_of(WITH_KEPT_FIELDS);
-    assert_whole_with_kept_fields(&cluster, &url).await;
+    for release in [WITH_KEPT_FIELDS, WITH_FILTERS] {
+        let (cluster, url) = sqlite_of(release);
+        assert_whole_with_kept_fields(&cluster, &url, release).await;
+    }
 }
 
 #[tokio::test]
 #[ignore = "needs PostgreSQL"]
 async fn postgres_schemas_with_kept_fields_open_whole_as_they_are_and_after_an_installation() {
-    with_each_installation(WITH_KEPT_FIELDS, assert_whole_with_kept_fields).await;
+    for release in [WITH_KEPT_FIELDS, WITH_FILTERS] {
+        with_each_installation(release, async |cluster, url| {
+            assert_whole_with_kept_fields(cluster, url, release).await;
+        })
+        .await;
+    }
 }

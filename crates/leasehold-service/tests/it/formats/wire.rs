@@ -30,6 +30,9 @@ use tonic::metadata::{BinaryMetadataKey, BinaryMetadataValue, KeyAndValueRef, Me
 
 /// Stands in a recording for a text that differs from run to run.
 pub(super) const ANY_TEXT: &str = "*";
+/// This header is no JSON. A recording has the numbers of the bits that are set in it.
+const FILTER: &str = "leasehold-filter-bin";
+const FILTER_BYTES: usize = 2048;
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct Exchange {
@@ -134,6 +137,11 @@ fn includes(now: &Value, then: &Value) -> bool {
 fn decode(headers: HeaderMap) -> Map<String, Value> {
     let decode = |header| match header {
         KeyAndValueRef::Ascii(name, text) => (name.to_string(), text.to_str().unwrap().into()),
+        KeyAndValueRef::Binary(name, filter) if name == FILTER => {
+            let filter = filter.to_bytes().unwrap();
+            let is_set = |bit: &usize| filter[bit / 8] & (1 << (bit % 8)) != 0;
+            (name.to_string(), (0..FILTER_BYTES * 8).filter(is_set).collect())
+        }
         KeyAndValueRef::Binary(name, json) => {
             (name.to_string(), serde_json::from_slice(&json.to_bytes().unwrap()).unwrap())
         }
@@ -144,7 +152,13 @@ fn decode(headers: HeaderMap) -> Map<String, Value> {
 fn encode(headers: &Map<String, Value>) -> HeaderMap {
     let mut metadata = MetadataMap::new();
     for (name, value) in headers {
-        if let Ok(name) = BinaryMetadataKey::from_bytes(name.as_bytes()) {
+        if name == FILTER {
+            let mut filter = [0; FILTER_BYTES];
+            for bit in Vec::<usize>::deserialize(value).unwrap() {
+                filter[bit / 8] |= 1 << (bit % 8);
+            }
+            metadata.insert_bin(FILTER, BinaryMetadataValue::from_bytes(&filter));
+        } else if let Ok(name) = BinaryMetadataKey::from_bytes(name.as_bytes()) {
             metadata.insert_bin(name, BinaryMetadataValue::from_bytes(value.to_string().as_bytes()));
         } else {
             let name: tonic::metadata::AsciiMetadataKey = name.parse().unwrap();
