@@ -7,7 +7,7 @@ use leasehold::{
     Fence,
     store::{BootClock, Clock},
 };
-use leasehold_fence::http::{FenceLayer, headers};
+use leasehold_fence::http::{FenceLayer, InProcess, headers};
 use std::{convert::Infallible, time::Duration};
 use tower::{Layer, Service, ServiceExt, service_fn};
 
@@ -18,7 +18,7 @@ pub(super) async fn run(table: &mut Table) -> anyhow::Result<()> {
     let mark = mark()?;
     let (headers, _) = headers(&mark.lease, &Fence::FIRST)?;
     let bare = service_fn(async |_: Request<()>| Ok::<_, Infallible>(Response::new(())));
-    let fenced = FenceLayer::new(mark).layer(bare);
+    let fenced = FenceLayer::new(mark, InProcess::default()).layer(bare);
     let (mut through, mut without) = (Vec::new(), Vec::new());
     for _ in 0..ROUNDS {
         through.push(timed(fenced.clone(), &headers).await?);

@@ -9,7 +9,7 @@
 //! its lease in UTF-8, in which every character except letters, digits and `-._~/:` is percent-encoded.
 //!
 //! ```
-//! # fn main() -> Result<(), Box<dyn std::error::Error>> {
+//! # async fn example(url: &str) -> Result<(), leasehold::BoxError> {
 //! use axum::{Extension, Router, routing::put};
 //! use leasehold_fence::{Fence, Mark};
 //! use leasehold_fence::http::FenceLayer;
@@ -18,8 +18,9 @@
 //!     // Write the price. Pass `fence` on, so that the database can check the token too.
 //! }
 //!
-//! let mark = Mark::new("prices", "price-feed")?;
-//! let app: Router = Router::new().route("/prices", put(set_price)).layer(FenceLayer::new(mark));
+//! let store = leasehold::connect(url).await?;
+//! let layer = FenceLayer::new(Mark::new("prices", "price-feed")?, store);
+//! let app: Router = Router::new().route("/prices", put(set_price)).layer(layer);
 //! # Ok(())
 //! # }
 //! ```
@@ -82,9 +83,8 @@
 //!   leaves those statements unfenced. Put timeout layers outside of the fence layer.
 //! * Statements that a dropped or crashed handler has already sent may still take effect. To prevent that,
 //!   also check the token where the data is stored. Handlers get it as `Extension<Fence>`.
-//! * [`InProcess`], the default, covers only one process, and is lost when that ends. For several replicas,
-//!   or for lasting marks, pass a leasehold store to [`FenceLayer::marks`], or compare again where the data
-//!   is stored.
+//! * [`InProcess`] covers only one process, and is lost when that ends. Choose it only if the data is lost too,
+//!   or if the token is compared again where the data is stored.
 //! * A token does not authenticate its sender. Every client that may send requests can also send a high
 //!   token.
 

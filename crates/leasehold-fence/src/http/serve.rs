@@ -5,8 +5,7 @@
 //! has ended.
 
 use super::{
-    InProcess, Marks, fence_headers, group, refusal::ErrorResponse, uncancellable::Uncancellable,
-    upload::Upload,
+    Marks, fence_headers, group, refusal::ErrorResponse, uncancellable::Uncancellable, upload::Upload,
 };
 use ::http::{Request, Response, header::CONTENT_TYPE};
 use bytes::Bytes;
@@ -42,10 +41,11 @@ const MAX_ADMISSION_WAIT: Duration = Duration::from_secs(30);
 /// # #[tokio::main(flavor = "current_thread")]
 /// # async fn main() -> Result<(), leasehold::BoxError> {
 /// use axum::{Router, body::Body, http::Request, routing::put};
-/// use leasehold_fence::{Mark, http::FenceLayer};
+/// use leasehold_fence::{Mark, http::{FenceLayer, InProcess}};
 /// use tower::ServiceExt;
 ///
-/// let layer = FenceLayer::new(Mark::new("prices", "price-feed")?);
+/// // A service with lasting data passes its store instead.
+/// let layer = FenceLayer::new(Mark::new("prices", "price-feed")?, InProcess::default());
 /// let app: Router = Router::new().route("/", put(|| async {})).layer(layer);
 ///
 /// for (token, status) in [("2", 200), ("1", 409)] {
@@ -71,18 +71,14 @@ pub struct Fenced<S> {
 }
 
 impl FenceLayer {
-    /// Creates a layer for the resource and lease that `mark` names. The highest accepted token is kept in
-    /// memory, unless [`Self::marks`] is called.
+    /// Creates a layer for the resource and lease that `mark` names, which keeps the highest accepted token in
+    /// `marks`.
+    ///
+    /// Pass the leasehold store that issues the tokens, so that the mark survives a restart, and all replicas
+    /// share it. With [`InProcess`](super::InProcess), a restarted service accepts a stale token again.
     #[must_use]
-    pub fn new(mark: Mark) -> Self {
-        Self { mark, marks: Arc::new(InProcess::default()), is_optional: false }
-    }
-
-    /// Stores the mark elsewhere: in a leasehold store, so that it is durable and shared by all replicas, or
-    /// in an [`InProcess`] that several layers share.
-    #[must_use]
-    pub fn marks(self, marks: impl Marks) -> Self {
-        Self { marks: Arc::new(marks), ..self }
+    pub fn new(mark: Mark, marks: impl Marks) -> Self {
+        Self { mark, marks: Arc::new(marks), is_optional: false }
     }
 
     /// Lets requests without a token through unchecked. Use this while some clients do not send

@@ -7,7 +7,7 @@ use crate::fence;
 use axum::{Extension, Router, body::Body, routing::any};
 use http::{Request, StatusCode};
 use leasehold_core::{BootClock, Fence, FencedError, LeaseName, LostCause, Mark, MemoryStore, ResourceName};
-use leasehold_fence::http::{FenceLayer, PresentLayer, headers, is_unknown, stale};
+use leasehold_fence::http::{FenceLayer, InProcess, Marks, PresentLayer, headers, is_unknown, stale};
 use leasehold_testkit::fenced::term;
 use leasehold_testkit::steps;
 use serde_json::Value;
@@ -22,7 +22,11 @@ fn lease() -> LeaseName {
 }
 
 fn layer() -> FenceLayer {
-    FenceLayer::new(Mark { resource: ResourceName::new("prices").unwrap(), lease: lease() })
+    layer_with(InProcess::default())
+}
+
+fn layer_with(marks: impl Marks) -> FenceLayer {
+    FenceLayer::new(Mark { resource: ResourceName::new("prices").unwrap(), lease: lease() }, marks)
 }
 
 /// Serves on a free port until the test ends, and tells its address.
@@ -160,10 +164,10 @@ async fn handlers_under_a_higher_fence_wait_and_a_store_keeps_the_marks_for_all_
     let store = store_after(13, lease().as_str()).await;
     leasehold_testkit::run_cases!(
         no_handlers_of_two_fences_overlap(layer()),
-        no_handlers_of_two_fences_overlap(layer().marks(store.clone())),
+        no_handlers_of_two_fences_overlap(layer_with(store.clone())),
     );
     // The mark outlives the service.
-    let url = serve(Router::new().route("/prices", any(async || ())).layer(layer().marks(store))).await;
+    let url = serve(Router::new().route("/prices", any(async || ())).layer(layer_with(store))).await;
     assert_eq!(status(&url, "1").await, 409);
 }
 
@@ -208,7 +212,8 @@ async fn a_client_sends_nothing_after_its_term_and_waits_no_longer_than_it_lasts
 #[tokio::test]
 async fn a_layer_that_names_a_group_keeps_a_mark_for_each_shard() {
     let app = Router::new().fallback(async |Extension(mark): Extension<Mark>| mark.lease.as_str().to_owned());
-    let url = serve(app.layer(FenceLayer::new(Mark::new("prices", "feed").unwrap()))).await;
+    let url =
+        serve(app.layer(FenceLayer::new(Mark::new("prices", "feed").unwrap(), InProcess::default()))).await;
     for (lease, token, status) in [
         ("feed/shard/0", "9", 200),
         ("feed/shard/1", "2", 200),

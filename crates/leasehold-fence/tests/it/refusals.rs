@@ -82,8 +82,8 @@ async fn redis_tells_the_writer() {
 
 #[tokio::test]
 async fn the_check_of_a_response_tells_the_writer() {
-    let service =
-        http::FenceLayer::new(mark()).layer(service_fn(|_| async { ok(::http::Response::new(())) }));
+    let service = http::FenceLayer::new(mark(), http::InProcess::default())
+        .layer(service_fn(|_| async { ok(::http::Response::new(())) }));
     let send = async |writer: &dyn Writer| {
         let client = http::PresentLayer::new(mark().lease, writer).layer(service.clone());
         let response = client.oneshot(::http::Request::new(())).await.unwrap();

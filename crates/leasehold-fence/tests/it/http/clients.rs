@@ -1,6 +1,6 @@
 //! Clients that disconnect, stall, or come all at once, over real connections.
 
-use super::{layer, lease, request, serve, status};
+use super::{layer, layer_with, lease, request, serve, status};
 use axum::{
     Extension, Router,
     extract::Request,
@@ -29,7 +29,7 @@ async fn replicas(dir: &TempDir) -> [[FenceLayer; 2]; 2] {
     let open = async || {
         let store = leasehold_sqlite::SqliteStore::open(&url).await.unwrap();
         round(&store, lease().as_str()).await;
-        layer().marks(Arc::new(store))
+        layer_with(Arc::new(store))
     };
     let shared = layer();
     [[shared.clone(), shared], [open().await, open().await]]

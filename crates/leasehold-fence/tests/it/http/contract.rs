@@ -6,7 +6,7 @@ use leasehold_core::{
     FencedError, Mark, MemoryStore, Writer,
     driver::{Collection, Condition, Driver, Key, Swap},
 };
-use leasehold_fence::http::{FenceLayer, PresentLayer, is_unknown, stale};
+use leasehold_fence::http::{FenceLayer, InProcess, PresentLayer, is_unknown, stale};
 use leasehold_testkit::fenced::{Counter, Halfway, Resource};
 use std::{
     convert::Infallible,
@@ -25,10 +25,11 @@ struct Service {
 
 impl Service {
     fn new(store: Option<Arc<MemoryStore>>) -> Self {
-        let mut layer = FenceLayer::new(Mark::new("invoices", "invoice-run").unwrap());
-        if let Some(store) = store.clone() {
-            layer = layer.marks(store);
-        }
+        let mark = Mark::new("invoices", "invoice-run").unwrap();
+        let layer = match store.clone() {
+            Some(store) => FenceLayer::new(mark, store),
+            None => FenceLayer::new(mark, InProcess::default()),
+        };
         Self { layer, store, number: Arc::default(), handlers: watch::Sender::default() }
     }
 

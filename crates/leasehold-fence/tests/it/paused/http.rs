@@ -4,7 +4,7 @@ use crate::paused::resource::{BARE, FENCED, Resource, mark, numbers};
 use axum::{Router, http::HeaderMap, routing::get};
 use leasehold_fence::{
     Fence, FencedError,
-    http::{FenceLayer, TOKEN, headers, stale},
+    http::{FenceLayer, InProcess, TOKEN, headers, stale},
 };
 use std::sync::{Arc, Mutex};
 
@@ -27,7 +27,7 @@ impl Resource for Requests {
     type Server = ();
 
     async fn start() -> ((), String) {
-        let fenced = history().layer(FenceLayer::new(mark()));
+        let fenced = history().layer(FenceLayer::new(mark(), InProcess::default()));
         let app = Router::new().nest(&format!("/{FENCED}"), fenced).nest(&format!("/{BARE}"), history());
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = format!("http://{}", listener.local_addr().unwrap());
