@@ -53,9 +53,8 @@ pub(crate) fn group_label(group: &str) -> String {
 fn digest(parts: &[&str]) -> String {
     let mut hasher = Sha256::new();
     for part in parts {
-        // The length has the width of `usize`, so 32-bit and 64-bit builds derive different names, and must
-        // not be mixed. A fixed width would rename what 32-bit builds have stored.
-        hasher.update(part.len().to_be_bytes());
+        // The width is fixed, so that 32-bit and 64-bit builds derive the same names.
+        hasher.update((part.len() as u64).to_be_bytes());
         hasher.update(part);
     }
     hasher.finalize()[..DIGEST_BYTES].iter().map(|byte| format!("{byte:02x}")).collect()
@@ -86,6 +85,13 @@ mod tests {
         for name in ["feed", "feed.eu-1", "0", &"a".repeat(200)] {
             assert_eq!(super::name(&Key::new(Collection::Lease, name, "")), name);
         }
+    }
+
+    /// The digest was computed apart from this code, with lengths of eight bytes.
+    #[test]
+    fn a_name_is_the_same_on_every_architecture() {
+        let name = name(&Key::new(Collection::Lease, "feeds/shard/0", ""));
+        assert_eq!(name, "leasehold.lease.feeds-shard-0.2f3f1190d69b060932f8f0ff49945fea");
     }
 
     #[test]
