@@ -36,10 +36,9 @@ use tower_service::Service;
 /// A hyper connector for `http://` and `https://` URLs. Created by [`connector`].
 pub type Connector = HttpsConnector<Proxied>;
 
-/// How long the proxy is tried before a direct connection is tried too. A proxy that cannot reach a server
-/// may take minutes to report that. This is also the timeout of the direct attempt after the proxy has
-/// failed.
-const HEAD_START: Duration = Duration::from_millis(750);
+/// After how long a silent proxy is logged. It may take minutes to report that it cannot reach a server, and the
+/// driver's timeout does not name it.
+const WARN_AFTER: Duration = Duration::from_secs(2);
 
 /// Creates a connector from the current certificate files and proxy environment variables.
 ///
@@ -92,9 +91,8 @@ fn proxies_from_env() -> Matcher {
 /// A TCP connector that opens `CONNECT` tunnels according to `HTTPS_PROXY`, `HTTP_PROXY` and `NO_PROXY`.
 /// Loopback and link-local addresses are never proxied. Only `http://` proxies are supported.
 ///
-/// If the proxy fails or does not connect within 750 ms, a direct connection is tried, and a warning is
-/// logged if it is used. This fallback exists because releases up to 0.1.1 ignored proxies, so existing
-/// deployments may not list their servers in `NO_PROXY`.
+/// If the proxy fails, so does the connection. A direct one would send credentials on a path that the user has not
+/// chosen.
 #[derive(Debug, Clone)]
 pub struct Proxied {
     tcp: Direct,
@@ -102,7 +100,7 @@ pub struct Proxied {
 }
 
 impl Proxied {
-    /// Connects through the proxy for `server`, if there is one, with a direct connection as the fallback.
+    /// Connects through the proxy for `server`, if there is one.
     async fn connect(mut self, server: Uri) -> ConnectResult {
         let proxy = if is_local(&server) { None } else { self.proxies.intercept(&server) };
         let Some(proxy) = proxy else {
@@ -112,30 +110,21 @@ impl Proxied {
         let env_name = if server.scheme_str() == Some("https") { "HTTPS_PROXY" } else { "HTTP_PROXY" };
         let host = server.host().unwrap_or_default();
         // The proxy's address is not shown, because a malformed one may contain part of the password.
-        let describe_failure =
-            |cause: &str| format!("the proxy of {env_name} does not connect to {host} ({cause})");
-
-        let mut tunnel = pin!(open_tunnel(self.tcp.clone(), proxy, server.clone()));
-        let mut direct = pin!(async { self.tcp.call(server.clone()).await.ok() });
-        let (direct_stream, cause) = match timeout(HEAD_START, &mut tunnel).await {
-            Ok(Ok(stream)) => return Ok(stream),
-            // The proxy has failed, so try a direct connection for a short time.
-            Ok(Err(error)) => (timeout(HEAD_START, direct).await.ok().flatten(), root_cause(&*error)),
-            // The proxy is slow, so race it against a direct connection.
-            Err(_) => tokio::select! {
-                result = tunnel => {
-                    return result.map_err(|error| describe_failure(&root_cause(&*error)).into());
-                }
-                Some(stream) = &mut direct => (Some(stream), "no answer".to_owned()),
-            },
+        let describe_failure = |cause: &str| {
+            format!(
+                "the proxy of {env_name} does not connect to {host} ({cause}); to connect directly, add the host \
+                 to NO_PROXY"
+            )
         };
 
-        let stream = direct_stream.ok_or_else(|| describe_failure(&cause))?;
-        warn_once(&format!(
-            "{}, so the connection is direct; add the host to NO_PROXY",
-            describe_failure(&cause)
-        ));
-        Ok(stream)
+        let mut tunnel = pin!(open_tunnel(self.tcp, proxy, server.clone()));
+        let result = if let Ok(result) = timeout(WARN_AFTER, &mut tunnel).await {
+            result
+        } else {
+            warn_once(&describe_failure("no answer yet"));
+            tunnel.await
+        };
+        result.map_err(|error| describe_failure(&root_cause(&*error)).into())
     }
 }
 

@@ -221,9 +221,11 @@ impl Home {
             "{request}"
         );
         let (refusing, _) = crate::web::server(|_| (403, String::new()));
-        let (_, _, said) =
+        // The server could be reached directly, but the user has not chosen that path.
+        let (code, _, said) =
             self.run(&remote, &with(&format!("HTTPS_PROXY=me:{SECRET}@{refusing}")), &["status"]);
-        assert!(said.contains("the proxy of HTTPS_PROXY"), "{said}");
+        assert_eq!(code, 69, "{said}");
+        assert!(said.contains("the proxy of HTTPS_PROXY") && said.contains("NO_PROXY"), "{said}");
     }
 }
 
