@@ -1,6 +1,7 @@
-//! What a release offered is still there. The release is taken from the git history.
+//! What the last release offered is still there, unless it may go. The release is taken from the git history.
 
 mod api;
+mod breaks;
 mod release;
 mod semver;
 mod snapshots;
@@ -26,7 +27,7 @@ pub(crate) fn api() -> Result<()> {
 
 /// The step `snapshots` of `check`.
 pub(crate) fn snapshots() -> Result<&'static str> {
-    with_history(snapshots::have_only_grown)
+    with_history(snapshots::check)
 }
 
 /// The step `semver` of `release`.

@@ -9,8 +9,7 @@ use std::path::Path;
 
 use anyhow::{Context, Result, ensure};
 
-/// One path in each line. A line `hidden PATH` excuses an item that has left the documentation, with its
-/// members.
+/// One path in each line.
 pub(super) const SNAPSHOT: &str = "tests/released/api.txt";
 
 /// The anchors of a page that are members of its item.
@@ -33,28 +32,16 @@ pub(super) fn check() -> Result<()> {
         collect(&crate::target().join("doc").join(&name), &name, &mut offered)?;
     }
     let path = crate::root().join(SNAPSHOT);
+    if std::env::var_os("LEASEHOLD_RECORD_INTERFACE").is_some() {
+        return Ok(fs::write(path, offered.into_iter().map(|line| line + "\n").collect::<String>())?);
+    }
     let released = fs::read_to_string(&path).context(SNAPSHOT)?;
-    let gone = missing(&released, &offered);
+    let gone: Vec<_> = released.lines().filter(|path| !offered.contains(*path)).collect();
     ensure!(
         gone.is_empty(),
-        "users rely on these names; keep them, if only as deprecated ones: {gone:#?}\n\
-         If one has only left the documentation, add the line `hidden PATH` to {SNAPSHOT}"
+        "these names are gone; if you mean that, delete them from {SNAPSHOT}: {gone:#?}"
     );
-    if std::env::var_os("LEASEHOLD_RECORD_INTERFACE").is_some() {
-        offered.extend(released.lines().map(str::to_owned));
-        fs::write(path, offered.into_iter().map(|line| line + "\n").collect::<String>())?;
-    }
     Ok(())
-}
-
-fn missing<'a>(released: &'a str, offered: &BTreeSet<String>) -> Vec<&'a str> {
-    let hidden: Vec<_> = released.lines().filter_map(|line| line.strip_prefix("hidden ")).collect();
-    let is_hidden = |path: &str| {
-        let mut rests = hidden.iter().filter_map(|item| path.strip_prefix(item));
-        rests.any(|rest| rest.is_empty() || rest.starts_with("::"))
-    };
-    let paths = released.lines().filter(|line| !line.starts_with("hidden "));
-    paths.filter(|path| !offered.contains(*path) && !is_hidden(path)).collect()
 }
 
 /// Adds the paths of a module and of all that is in it.
@@ -105,12 +92,5 @@ mod tests {
             <a id="variant.Lost.field.cause"><a id="method.new-1">
             <h2 id="trait-implementations"><a id="method.clone">"#;
         assert_eq!(members(page).collect::<Vec<_>>(), ["Lost", "Lost::cause", "new"]);
-    }
-
-    #[test]
-    fn a_renamed_item_is_missing_and_a_hidden_one_is_not() {
-        let released = "a::End\na::End::Lost\na::Old\na::Old::new\na::Older\nhidden a::Old\n";
-        let offered = ["a::End", "a::End::Gone"].map(str::to_owned).into();
-        assert_eq!(missing(released, &offered), ["a::End::Lost", "a::Older"]);
     }
 }

@@ -1,4 +1,5 @@
-//! The API of each library against the last release, by cargo-semver-checks.
+//! The API of each library against the last release. cargo-semver-checks finds the breaks, and [`Breaks`] judges
+//! them.
 //!
 //! Left to itself, the tool builds each crate twice in a workspace of its own. Here it gets rustdoc's JSON,
 //! from one build for each side. It then sees no manifests, so the features are compared here.
@@ -7,10 +8,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
+use std::process::Stdio;
 
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 
+use super::breaks::Breaks;
 use super::release::{self, LAST, stdout};
 use crate::step;
 
@@ -31,27 +34,47 @@ pub(super) fn check() -> Result<()> {
     let source = LAST.source()?;
     let (released, current) = (libraries(&source)?, libraries(crate::root())?);
     let lost = &promises(&released) - &promises(&current);
-    ensure!(lost.is_empty(), "released, but missing now: {lost:?}");
+    let breaks = Breaks::read()?;
+    breaks.ensure_announced(lost.iter().map(String::as_str), name_of_feature)?;
     let tool = tool()?;
     let before = rustdoc(&source, "released", &released)?;
-    let after = rustdoc(crate::root(), "current", &released)?;
-    let mut broken = Vec::new();
-    for name in released.keys() {
+    let after = rustdoc(crate::root(), "current", &current)?;
+    let mut reports = String::new();
+    for name in released.keys().filter(|name| current.contains_key(*name)) {
         let file = format!("{}.json", name.replace('-', "_"));
         let mut compare = step::at_root(&tool);
-        // Whatever the version numbers would allow: additions and deprecations pass, and nothing else.
-        compare.args(["semver-checks", "--release-type", "minor"]);
+        // The tool reports each break, whatever the version numbers would allow.
+        compare.args(["semver-checks", "--release-type", "minor", "--color", "never"]);
         compare
             .arg("--baseline-rustdoc")
             .arg(before.join(&file))
             .arg("--current-rustdoc")
             .arg(after.join(&file));
-        if step::run(&mut compare).is_err() {
-            broken.push(name);
-        }
+        let output = compare.stderr(Stdio::inherit()).output().context("cannot start cargo-semver-checks")?;
+        let report = String::from_utf8(output.stdout)?;
+        print!("{report}");
+        ensure!(output.status.success() || findings(&report).next().is_some(), "{name} was not compared");
+        reports += &report;
     }
-    ensure!(broken.is_empty(), "not compatible with release {:.7}: {broken:?}", LAST.commit);
-    Ok(())
+    breaks.ensure_announced(findings(&reports), name_in_finding)
+}
+
+/// The tool lists the places of each kind of break in indented lines, below the same heading.
+fn findings(report: &str) -> impl Iterator<Item = &str> {
+    let lists = report.split("\nFailed in:\n").skip(1);
+    lists.flat_map(|list| list.lines().map_while(|line| line.strip_prefix("  ")))
+}
+
+/// The first path or type in a finding, or else its first word.
+fn name_in_finding(finding: &str) -> &str {
+    let mut words = finding.split([' ', ',']).take_while(|word| !word.starts_with('/'));
+    let first = words.clone().next().unwrap_or(finding);
+    words.find(|word| word.contains("::") || word.starts_with(char::is_uppercase)).unwrap_or(first)
+}
+
+/// A crate, or `CRATE/FEATURE`, without what that feature enables.
+fn name_of_feature(promise: &str) -> &str {
+    promise.split_once(' ').map_or(promise, |(name, _)| name)
 }
 
 pub(super) fn libraries(workspace: &Path) -> Result<Libraries> {
@@ -127,4 +150,15 @@ fn tool() -> Result<PathBuf> {
     }
     step::run(install.arg("--root").arg(tools))?;
     Ok(own)
+}
+
+#[test]
+fn each_finding_of_a_report_has_its_name() {
+    let report = "--- failure inherent_method_missing: pub method removed or renamed ---\n\n\
+        Description:\n  ref: a link\n\nFailed in:\n  Layer::marks, previously in file /A/a.rs:8\n\n\
+        --- failure method_parameter_count_changed ---\n\nFailed in:\n  \
+        a::http::Layer::new now takes 2 parameters instead of 1, in /A/a.rs:7\n  \
+        field Stopped.has_begun in /A/b.rs:1\n  function a::open, previously in file /A/b.rs:2\n";
+    let names: Vec<_> = findings(report).map(name_in_finding).collect();
+    assert_eq!(names, ["Layer::marks", "a::http::Layer::new", "Stopped.has_begun", "a::open"]);
 }

@@ -135,7 +135,7 @@ async fn every_metric_of_the_catalogue_comes_from_a_real_node() {
         rig.telemetry.observe(Node::builder(Arc::new(MemoryStore::default()))).start().await.unwrap();
     let _probed = probed.election("probed").ttl(steps::TTL).lead(|_| pending::<()>()).await.unwrap();
     let text = rig.metrics_after(10 * SECOND).await;
-    // The released metrics, each with its type and labels. The list may only grow.
+    // The released metrics, each with its type and labels.
     for released in include_str!("metrics.txt").lines() {
         assert!(has_metric(&text, released), "{released} is missing:\n{text}");
     }
