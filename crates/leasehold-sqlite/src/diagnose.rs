@@ -58,7 +58,7 @@ fn disk_findings(files: &Files, disk: Disk) -> Vec<Finding> {
             );
             findings.push(Finding { severity: Warning, code: "container-layer", text });
         }
-        DiskKind::Remote(kind) => {
+        DiskKind::Remote(kind) | DiskKind::Forwarded(kind) => {
             let text = format!(
                 "{db} is on {kind}. SQLite needs memory and locks that all users of the file share, so two \
                  hosts or two guests could hold one lease at once. Put the file on a local disk, or use a \

@@ -98,10 +98,10 @@ pub fn real_path(path: &Path) -> PathBuf {
     platform::canonicalize(path).unwrap_or_else(|_| path.to_owned())
 }
 
-/// Rejects a path on a Windows network share. Also used by `leasehold-entity`.
+/// Rejects a path on a network filesystem, on Linux and Windows. Also used by `leasehold-entity`.
 ///
 /// # Errors
-/// Returns [`StoreErrorKind::Config`] for such a path. Never fails on Unix.
+/// Returns [`StoreErrorKind::Config`] for such a path.
 pub fn check_local(path: &Path) -> Result<(), StoreErrorKind> {
     if platform::is_refused_share(path) {
         return refuse(format!(

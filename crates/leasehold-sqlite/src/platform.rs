@@ -39,8 +39,11 @@ pub(crate) enum DiskKind {
     Memory,
     /// A container's own layer, which no other container sees.
     Layer,
-    /// A filesystem served over a network or by another kernel. The string names its type, such as "NFS".
+    /// A filesystem that hosts share over a network. The string names its type, such as "NFS".
     Remote(&'static str),
+    /// A filesystem that a process or another kernel serves, such as "FUSE". It may well be local, so it is not
+    /// refused.
+    Forwarded(&'static str),
 }
 
 /// What the lock of a session file proves. A process keeps such a file locked, so that others can detect its

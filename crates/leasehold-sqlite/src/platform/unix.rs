@@ -56,10 +56,11 @@ pub(crate) fn decode_path(path: &str) -> Result<PathBuf, StoreErrorKind> {
     Ok(OsString::from_vec(percent_decode_str(path).collect()).into())
 }
 
-/// Always `false`: on Unix, a network filesystem is not refused by its path. Opening fails if SQLite cannot
-/// keep its log there, and otherwise `diagnose` reports it.
-pub(crate) fn is_refused_share(_: &Path) -> bool {
-    false
+/// Whether `path`, or else its nearest folder that exists, is on a network filesystem.
+pub(crate) fn is_refused_share(path: &Path) -> bool {
+    let Ok(path) = std::path::absolute(path) else { return false };
+    let existing = path.ancestors().find(|part| part.exists());
+    existing.is_some_and(|part| matches!(disk_kind(part), DiskKind::Remote(_)))
 }
 
 /// Creates `directory` and its missing ancestors, accessible only to their owner.
@@ -215,22 +216,27 @@ pub(crate) fn disk(path: &Path) -> Option<Disk> {
 /// Classifies the filesystem that contains `path`.
 #[cfg(any(target_os = "linux", target_os = "android"))]
 fn disk_kind(path: &Path) -> DiskKind {
-    let Ok(stat) = rustix::fs::statfs(path) else { return DiskKind::Ordinary };
-    // The magic numbers of statfs(2). Their type depends on the architecture, but 32 bits suffice.
-    match stat.f_type as u32 {
+    // The type of this field depends on the architecture, but 32 bits suffice.
+    rustix::fs::statfs(path).map_or(DiskKind::Ordinary, |stat| kind_of_magic(stat.f_type as u32))
+}
+
+/// Takes a magic number of statfs(2).
+#[cfg(any(target_os = "linux", target_os = "android"))]
+const fn kind_of_magic(magic: u32) -> DiskKind {
+    match magic {
         0x0102_1994 | 0x8584_58F6 => DiskKind::Memory, // tmpfs, ramfs
         0x794C_7630 => DiskKind::Layer,                // overlayfs
         0x0000_6969 => DiskKind::Remote("NFS"),
         0xFF53_4D42 | 0xFE53_4D42 | 0x0000_517B => DiskKind::Remote("SMB"),
-        0x6573_5546 => DiskKind::Remote("FUSE"),
-        0x0102_1997 => DiskKind::Remote("9P"),
+        0x6573_5546 => DiskKind::Forwarded("FUSE"),
+        0x0102_1997 => DiskKind::Forwarded("9P"),
         0x00C3_6400 => DiskKind::Remote("Ceph"),
         0x0BD0_0BD0 => DiskKind::Remote("Lustre"),
         0x5346_414F | 0x6B41_4653 => DiskKind::Remote("AFS"),
         0x0116_1970 => DiskKind::Remote("GFS2"),
         0x7461_636F => DiskKind::Remote("OCFS2"),
         0x4750_4653 => DiskKind::Remote("GPFS"),
-        0x786F_4256 => DiskKind::Remote("a VirtualBox folder"),
+        0x786F_4256 => DiskKind::Forwarded("a VirtualBox folder"),
         _ => DiskKind::Ordinary,
     }
 }
@@ -267,4 +273,13 @@ pub(crate) fn is_access_denied(db: &Path, directory: &Path) -> bool {
 
 fn is_denied(path: &Path, access: Access) -> bool {
     rustix::fs::access(path, access) == Err(rustix::io::Errno::ACCESS)
+}
+
+#[cfg(target_os = "linux")]
+#[test]
+fn only_filesystems_that_are_surely_on_a_network_are_refused() {
+    assert_eq!(kind_of_magic(rustix::fs::NFS_SUPER_MAGIC as u32), DiskKind::Remote("NFS"));
+    // Rootless containers and sandboxes have their local disks on these.
+    assert_eq!([0x6573_5546, 0x0102_1997].map(kind_of_magic), ["FUSE", "9P"].map(DiskKind::Forwarded));
+    assert!(!is_refused_share(&tempfile::tempdir().unwrap().path().join("new/leases.db")));
 }
