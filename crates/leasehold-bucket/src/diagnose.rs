@@ -3,6 +3,11 @@
 use crate::{bucket::Bucket, conditions, config::Config};
 use leasehold_core::{Finding, Severity, StoreErrorKind, driver::DriverError};
 
+/// A store that has this rule is not opened. The diagnosis finds one that was added later.
+pub(crate) const EXPIRING_OBJECTS: &str = "a lifecycle rule of the bucket deletes objects below the store's prefix, \
+    which would lose the highest tokens seen and the record of scheduled runs: limit the rule to another prefix, \
+    or use another bucket";
+
 /// Runs all checks and returns the findings, most severe first. The atomicity check writes temporary objects.
 pub(crate) async fn findings(bucket: &Bucket, config: &Config) -> Result<Vec<Finding>, DriverError> {
     let is_versioned = bucket.is_versioned().await?;
@@ -21,10 +26,7 @@ pub(crate) async fn findings(bucket: &Bucket, config: &Config) -> Result<Vec<Fin
         Err(error) => return Err(error),
     }
     if bucket.has_expiration_rule() {
-        let text = "A lifecycle rule of the bucket deletes objects below the store's prefix. This \
-                    loses notes for the next holder, and the record of which slots of a schedule were \
-                    run. Exclude the prefix from the rule.";
-        findings.push(new_finding(Severity::Danger, "expiring-objects", text));
+        findings.push(new_finding(Severity::Danger, "expiring-objects", &format!("Now {EXPIRING_OBJECTS}.")));
     }
     if is_versioned {
         let text = "The bucket keeps old versions of objects. Each renewal adds one of some hundred \

@@ -106,9 +106,18 @@ impl BucketDocuments {
         Ok(documents)
     }
 
-    /// Tests that the service respects conditional writes, unless an earlier call has shown that.
+    /// Tests that the service respects conditional writes and keeps our objects, unless an earlier call has shown
+    /// that.
     async fn verify(&self) -> Result<(), DriverError> {
-        self.verified.get_or_try_init(|| Box::pin(conditions::verify(&self.bucket))).await.copied()
+        let verify = async {
+            conditions::verify(&self.bucket).await?;
+            // The responses to that test have announced any such rule.
+            if self.bucket.has_expiration_rule() {
+                return Err(StoreErrorKind::Config(diagnose::EXPIRING_OBJECTS.into()).into());
+            }
+            Ok(())
+        };
+        self.verified.get_or_try_init(|| Box::pin(verify)).await.copied()
     }
 
     /// Notifies a replica that it has a message. The message is already stored, so a failed notification is

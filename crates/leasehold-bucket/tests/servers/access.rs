@@ -33,6 +33,30 @@ async fn a_server_that_ignores_a_condition_is_refused_with_the_reason() {
     }
 }
 
+/// The record of a monthly job would be gone before its next run.
+#[tokio::test]
+async fn a_bucket_that_expires_our_objects_is_refused_and_one_that_expires_others_is_not() {
+    let server = S3::start().await.unwrap();
+    let expire = |prefix: &str| {
+        let rule = format!(
+            "<LifecycleConfiguration><Rule><ID>old</ID><Status>Enabled</Status><Filter><Prefix>{prefix}</Prefix>\
+             </Filter><Expiration><Days>7</Days></Expiration></Rule></LifecycleConfiguration>"
+        );
+        server.ask("PUT", "?lifecycle", &rule).unwrap();
+    };
+    expire("logs/");
+    let store = BucketStore::open(&format!("{}&response_timeout=30s", server.address())).await.unwrap();
+    round(&store, "job").await;
+
+    expire("");
+    let error = closed(&server.address()).await;
+    assert!(matches!(error.kind(), StoreErrorKind::Config(_)), "{error}");
+    assert!(error.to_string().contains("lifecycle rule"), "{error}");
+    // A service that runs is not stopped.
+    round(&store, "job").await;
+    assert!(codes(&store).await.contains(&"expiring-objects"));
+}
+
 pub(crate) async fn what_is_not_there_is_told_as_what_it_is(server: &S3) {
     let nobody = free_port().unwrap();
     let error = closed(&format!("s3://leasehold?sign=no&endpoint=http://127.0.0.1:{nobody}")).await;

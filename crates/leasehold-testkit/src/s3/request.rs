@@ -2,6 +2,7 @@
 
 use super::S3;
 use crate::steps::PATIENCE;
+use base64::{Engine, engine::general_purpose::STANDARD};
 use hmac::{Hmac, KeyInit, Mac};
 use sha2::{Digest, Sha256};
 use std::{
@@ -23,8 +24,14 @@ pub(super) fn send(
     let mut connection = TcpStream::connect(server)?;
     connection.set_read_timeout(Some(PATIENCE))?;
     let content_type = if service == "iam" { "application/x-www-form-urlencoded" } else { "text/plain" };
+    // S3 takes the rules of a lifecycle only with a checksum.
+    let checksum = if target.ends_with("?lifecycle") {
+        format!("x-amz-checksum-sha256: {}\r\n", STANDARD.encode(Sha256::digest(body)))
+    } else {
+        String::new()
+    };
     let request = format!(
-        "{method} {target} HTTP/1.1\r\n{}Content-Type: {content_type}\r\nContent-Length: {}\r\nConnection: close\r\n\r\n{body}",
+        "{method} {target} HTTP/1.1\r\n{}{checksum}Content-Type: {content_type}\r\nContent-Length: {}\r\nConnection: close\r\n\r\n{body}",
         signed_headers(server, service, method, target, body),
         body.len(),
     );
