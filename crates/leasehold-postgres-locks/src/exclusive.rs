@@ -1,9 +1,10 @@
 //! A lock for one transaction: acquired at its beginning, and released by its commit or rollback, whatever
 //! happens in between.
 //!
-//! 1. The transaction begins as `READ COMMITTED`.
-//! 2. One round trip sets a savepoint and calls `pg_try_advisory_xact_lock`, unless the server is a standby.
-//!    If the lock is held, a second one waits in `pg_advisory_xact_lock`, under a temporary `lock_timeout`.
+//! 1. The transaction begins, at the session's isolation level.
+//! 2. One round trip sets a savepoint and calls `pg_try_advisory_xact_lock`, unless the server is a standby,
+//!    or the level is above `READ COMMITTED`. If the lock is held, a second one waits in
+//!    `pg_advisory_xact_lock`, under a temporary `lock_timeout`.
 //! 3. The user's statements run, each with a snapshot that is taken after the lock was granted.
 //! 4. One round trip releases the savepoint and commits. The release fails if one of the user's statements
 //!    has failed, or has ended the transaction.
@@ -75,12 +76,20 @@ pub struct TransactionLock {
     /// How long to wait for the lock, or `None` to try it once.
     wait: Option<Duration>,
     interrupt: Option<Interrupt>,
+    /// Whether the transaction is `READ COMMITTED` whatever the session's default.
+    is_read_committed: bool,
 }
 
 impl TransactionLock {
     /// Creates the settings for an exclusive lock.
     pub fn exclusive(key: impl Into<Key>) -> Self {
-        Self { key: key.into(), shared: false, wait: Some(DEFAULT_WAIT), interrupt: None }
+        Self {
+            key: key.into(),
+            shared: false,
+            wait: Some(DEFAULT_WAIT),
+            interrupt: None,
+            is_read_committed: false,
+        }
     }
 
     /// Creates the settings for a shared lock, which conflicts only with an exclusive lock on the same key.
@@ -102,6 +111,16 @@ impl TransactionLock {
         self
     }
 
+    /// Makes [`run`](Self::run) begin its transaction at `READ COMMITTED`, even if the session's default is
+    /// higher. By default, such a session is refused with [`LockError::Snapshot`].
+    ///
+    /// The work is then protected only from transactions that take the same lock. If others write the same
+    /// rows, read them with `FOR UPDATE`, or an update can be lost.
+    pub const fn read_committed(mut self) -> Self {
+        self.is_read_committed = true;
+        self
+    }
+
     /// Cancels a running statement when the future of [`run`](Self::run) is dropped. See [`Interrupt`].
     pub fn interrupt(mut self, interrupt: Interrupt) -> Self {
         self.interrupt = Some(interrupt);
@@ -117,9 +136,7 @@ impl TransactionLock {
     /// * If this host loses power or is cut off, the server ends the transaction after about 30 s, or after the
     ///   session's own `tcp_user_timeout`. It does so too if a large result stays unread for that long. Behind a
     ///   pooler, the pooler's own TCP settings decide.
-    /// * The work sees everything that earlier holders committed. The transaction is always `READ COMMITTED`,
-    ///   **even if the database's default is higher**, because a snapshot would be taken before the lock is
-    ///   granted. So data that the lock does not protect needs row locks.
+    /// * The work sees everything that earlier holders committed.
     /// * `Ok` means committed. If the work ignores the error of a statement, the result is
     ///   [`LockError::Aborted`]; a plain `COMMIT` would silently roll back.
     /// * If this future is dropped, the rollback is already queued, and the client can be used again at once:
@@ -127,10 +144,7 @@ impl TransactionLock {
     ///   [`Interrupt`] cancels it. If the commit was already sent, the outcome is unknown.
     ///
     /// # What is not guaranteed
-    /// * `REPEATABLE READ` and `SERIALIZABLE` are not supported. There, the request for the lock would itself
-    ///   take the snapshot, *before* the lock is granted, and the work would not see its predecessor's
-    ///   commit. Use `SERIALIZABLE` without a lock, and retry failures; or use a
-    ///   [`SessionLock`](crate::SessionLock) around a transaction that begins after it.
+    /// * The commit is only as durable as the session's `synchronous_commit` makes it.
     /// * Effects outside of this transaction are not rolled back.
     ///
     /// # Requirements
@@ -138,8 +152,11 @@ impl TransactionLock {
     /// mode. The server must be the primary: a standby has locks of its own, and is refused with
     /// [`LockError::Standby`], also for a shared lock.
     ///
-    /// The server must be a primary. A standby is refused, because its advisory locks do not exclude those of
-    /// the primary.
+    /// The session's isolation level must be `READ COMMITTED`. Above that, the request for the lock would take
+    /// the snapshot, *before* the lock is granted, and the work would not see its predecessor's commit. So the
+    /// call fails with [`LockError::Snapshot`]. Choose [`read_committed`](Self::read_committed); or use
+    /// `SERIALIZABLE` without a lock, and retry failures; or use a [`SessionLock`](crate::SessionLock) around a
+    /// transaction that begins after it.
     ///
     /// # Errors
     /// Returns a [`LockError`] if the lock cannot be acquired, or if `work` or the commit fails. Each variant
@@ -159,8 +176,11 @@ impl TransactionLock {
     where
         F: AsyncFnOnce(&Transaction<'_>) -> Result<T, E>,
     {
-        let begin = client.build_transaction().isolation_level(IsolationLevel::ReadCommitted).start();
-        let tx = begin.await.map_err(LockError::Postgres)?;
+        let mut begin = client.build_transaction();
+        if self.is_read_committed {
+            begin = begin.isolation_level(IsolationLevel::ReadCommitted);
+        }
+        let tx = begin.start().await.map_err(LockError::Postgres)?;
         let lock_result = work::begin(&tx, pin!(self.acquire(&tx))).await;
         if let Err(error) = lock_result {
             // The rollback is awaited, so that the client is ready again when the caller gets the error.
@@ -185,15 +205,6 @@ impl TransactionLock {
     /// After `Busy` or a failed statement, the transaction can only be rolled back. The exception is `Busy`
     /// with [`try_once`](Self::try_once), which leaves the transaction usable.
     pub async fn lock(&self, tx: &Transaction<'_>) -> Result<(), LockError<Infallible>> {
-        let rows = tx
-            .query_typed("SELECT current_setting('transaction_isolation')", &[])
-            .await
-            .map_err(LockError::Postgres)?;
-        let level: String = wait::first_value(&rows).map_err(LockError::Postgres)?.unwrap_or_default();
-        // PostgreSQL treats READ UNCOMMITTED as READ COMMITTED.
-        if level != "read committed" && level != "read uncommitted" {
-            return Err(LockError::Snapshot { key: self.key.clone(), level });
-        }
         self.acquire(tx).await
     }
 }

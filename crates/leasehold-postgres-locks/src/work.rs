@@ -32,6 +32,11 @@ pub const LIMIT_SILENCE: &str = "pg_catalog.concat(pg_catalog.set_config('tcp_ke
     CASE WHEN pg_catalog.texteq(pg_catalog.current_setting('tcp_user_timeout'), '0')
     THEN pg_catalog.set_config('tcp_user_timeout', '30s', true) END)";
 
+/// An always-true expression that makes this transaction's commit wait for the disk, if `synchronous_commit` is
+/// off. Every other value waits already, and is kept. It lasts for the transaction, so it works behind a pooler.
+pub const FLUSH: &str = "(SELECT CASE WHEN pg_catalog.texteq(pg_catalog.current_setting('synchronous_commit'), 'off') \
+    THEN pg_catalog.set_config('synchronous_commit', 'on', true) IS NOT NULL ELSE true END)";
+
 /// Sets the savepoint, in the same round trip as the first statement of `first`.
 pub async fn begin<T>(tx: &Transaction<'_>, first: Pin<&mut impl Future<Output = T>>) -> T {
     // Statements are sent in the order in which they are first polled. The result of the savepoint can be

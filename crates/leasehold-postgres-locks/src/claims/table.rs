@@ -1,7 +1,10 @@
 //! A table with claim columns, and the statements for it.
 
 use super::RowKey;
-use crate::identifier::{Identifier, TableName};
+use crate::{
+    identifier::{Identifier, TableName},
+    work::FLUSH,
+};
 use std::{fmt, marker::PhantomData};
 
 /// A table whose rows can be claimed.
@@ -117,18 +120,19 @@ impl<K: RowKey> ClaimTable<K> {
                    LIMIT $1 FOR NO KEY UPDATE SKIP LOCKED)
                  UPDATE {table} AS t SET claim_fence = t.claim_fence + 1, claimed_by = $2,
                    claimed_until = clock_timestamp() + $3 * interval '1 millisecond'
-                 FROM due WHERE t.{key} = due.key
+                 FROM due WHERE t.{key} = due.key AND {FLUSH}
                  RETURNING t.{key}, t.claim_fence, due.claimed_until IS NOT NULL"
             ),
             renew: format!(
                 "UPDATE {table} AS t
                  SET claimed_until = greatest(t.claimed_until, clock_timestamp() + $3 * interval '1 millisecond')
-                 FROM {batch} WHERE {matches_batch} RETURNING c.at"
+                 FROM {batch} WHERE {matches_batch} AND {FLUSH} RETURNING c.at"
             ),
             finish: match self.done {
-                Some(done) => format!("UPDATE {table} AS t SET {clear_claim}, {done} WHERE {matches_claim}"),
-                None => format!("DELETE FROM {table} AS t WHERE {matches_claim}"),
+                Some(done) => format!("UPDATE {table} AS t SET {clear_claim}, {done} WHERE {matches_claim} AND {FLUSH}"),
+                None => format!("DELETE FROM {table} AS t WHERE {matches_claim} AND {FLUSH}"),
             },
+            // If a crash undoes this, the claims expire.
             give_back: format!("UPDATE {table} AS t SET {clear_claim} FROM {batch} WHERE {matches_batch}"),
             select: format!("SELECT claim_fence FROM {table} WHERE {key} = $1"),
             table: table.to_string(),

@@ -44,10 +44,12 @@ pub enum LockError<E> {
         cause = said(.0)
     )]
     Unknown(tokio_postgres::Error),
-    /// The transaction reads from a snapshot that is older than the lock. Nothing was locked.
+    /// The transaction is above `READ COMMITTED`, so its snapshot would be older than the lock. Nothing was
+    /// locked, and the work was not started.
     #[error(
         "{key} was not locked: a transaction with isolation level {level} would not see what earlier holders \
-         have committed; use READ COMMITTED"
+         have committed; if all writers of the data take this lock, use \
+         `TransactionLock::exclusive(key).read_committed()`, or begin your own transaction at READ COMMITTED"
     )]
     Snapshot {
         /// The lock.

@@ -3,7 +3,7 @@
 use super::{LockError, TransactionLock};
 use crate::{key::Key, work::LIMIT_SILENCE};
 use std::{convert::Infallible, time::Duration};
-use tokio_postgres::{Error, Row, SimpleQueryMessage, Transaction, error::SqlState, types::FromSqlOwned};
+use tokio_postgres::{SimpleQueryMessage, Transaction, error::SqlState};
 
 // The hidden methods are for the sqlx adapter of `leasehold-fence`, which must take the same locks.
 impl TransactionLock {
@@ -13,14 +13,28 @@ impl TransactionLock {
         &self.key
     }
 
-    /// Returns the statement that tries the lock once. It does not overtake waiting sessions. Its first column
-    /// says whether the lock was granted, and is null on a standby, where nothing is locked. It also limits how long
-    /// a vanished host keeps the transaction.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn is_read_committed(&self) -> bool {
+        self.is_read_committed
+    }
+
+    /// Returns the statement that tries the lock once. It does not overtake waiting sessions. It also limits how
+    /// long a vanished host keeps the transaction.
+    ///
+    /// The first column says whether the lock was granted, and is null if it was not tried. The second then has
+    /// the isolation level if that is too high, and is null on a standby.
     #[doc(hidden)]
     #[must_use]
     pub fn try_sql(&self) -> String {
+        const LEVEL: &str = "pg_catalog.current_setting('transaction_isolation')";
+        // PostgreSQL treats READ UNCOMMITTED as READ COMMITTED.
+        let is_too_high = format!("{LEVEL} OPERATOR(pg_catalog.=) ANY ('{{repeatable read,serializable}}')");
         let call = self.lock_call();
-        format!("SELECT CASE WHEN NOT pg_catalog.pg_is_in_recovery() THEN pg_try_{call} END, {LIMIT_SILENCE}")
+        format!(
+            "SELECT CASE WHEN NOT (pg_catalog.pg_is_in_recovery() OR {is_too_high}) THEN pg_try_{call} END, \
+             CASE WHEN {is_too_high} THEN {LEVEL} END, {LIMIT_SILENCE}"
+        )
     }
 
     /// Returns the statements that wait for the lock, and their timeout, or `None` if the lock is only tried.
@@ -50,11 +64,14 @@ impl TransactionLock {
     pub(super) async fn acquire(&self, tx: &Transaction<'_>) -> Result<(), LockError<Infallible>> {
         // A simple query takes only one round trip.
         let messages = tx.simple_query(&self.try_sql()).await.map_err(LockError::Postgres)?;
-        if messages.iter().any(is_granted) {
-            return Ok(());
-        }
-        if messages.iter().any(is_from_standby) {
-            return Err(LockError::Standby { key: self.key.clone() });
+        // A simple query returns all values as text.
+        match (column(&messages, 0), column(&messages, 1)) {
+            (Some("t"), _) => return Ok(()),
+            (Some(_), _) => {}
+            (None, Some(level)) => {
+                return Err(LockError::Snapshot { key: self.key.clone(), level: level.to_owned() });
+            }
+            (None, None) => return Err(LockError::Standby { key: self.key.clone() }),
         }
 
         let Some((wait_sql, wait)) = self.wait_sql() else {
@@ -69,17 +86,10 @@ impl TransactionLock {
     }
 }
 
-/// Returns whether `message` is a row with the value `true`, which a simple query returns as the text `t`.
-fn is_granted(message: &SimpleQueryMessage) -> bool {
-    matches!(message, SimpleQueryMessage::Row(row) if row.get(0) == Some("t"))
-}
-
-/// Returns whether `message` is a row with the value null.
-fn is_from_standby(message: &SimpleQueryMessage) -> bool {
-    matches!(message, SimpleQueryMessage::Row(row) if row.get(0).is_none())
-}
-
-/// Returns the first column of the first row, or `None` if there are no rows.
-pub(super) fn first_value<T: FromSqlOwned>(rows: &[Row]) -> Result<Option<T>, Error> {
-    rows.first().map(|row| row.try_get(0)).transpose()
+/// Returns a value of the only row, or `None` if it is null.
+fn column(messages: &[SimpleQueryMessage], index: usize) -> Option<&str> {
+    messages.iter().find_map(|message| match message {
+        SimpleQueryMessage::Row(row) => row.get(index),
+        _ => None,
+    })
 }

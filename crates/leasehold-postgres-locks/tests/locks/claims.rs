@@ -3,7 +3,7 @@
 use crate::support::{client, server, within};
 use leasehold_core::{Fence, ReplicaId};
 use leasehold_postgres_locks::{ClaimError, ClaimTable, Identifier, RowClaim, TableName};
-use leasehold_testkit::postgres::PostgresServer;
+use leasehold_testkit::postgres::{Postgres, PostgresServer};
 use std::{collections::BTreeSet, time::Duration};
 use tokio_postgres::Client;
 
@@ -178,4 +178,24 @@ async fn a_lost_connection_is_told_from_a_refusal(server: &PostgresServer) {
     server.terminate_clients();
     let lost = jobs().claim(&client, &me("a"), 1, TTL).await.unwrap_err();
     assert!(lost.is_unknown() && lost.to_string().contains("unknown"), "{lost}");
+}
+
+/// A flush covers all earlier commits too, so each call is followed by a crash of its own.
+#[tokio::test]
+async fn claims_outlive_a_crash_of_a_server_that_does_not_flush_its_commits() {
+    let postgres = Postgres::new().config("synchronous_commit", "off").config("wal_writer_delay", "10s");
+    let mut server = postgres.start().await.unwrap();
+    let first = with_jobs(&server, 1).await;
+    server.sql("CHECKPOINT");
+    let claims = jobs().claim(&first, &me("a"), 1, TTL).await.unwrap();
+    server.restart().await.unwrap();
+    assert_eq!(server.sql("SELECT claim_fence FROM job"), "1");
+
+    let renewed = jobs().renew(&client(&server.url()).await, claims, 60 * TTL).await.unwrap();
+    server.restart().await.unwrap();
+    assert_eq!(server.sql("SELECT claimed_until > now() + interval '30 min' FROM job"), "t");
+
+    jobs().finish(&client(&server.url()).await, &renewed.kept[0]).await.unwrap();
+    server.restart().await.unwrap();
+    assert_eq!(server.sql("SELECT count(done_at) FROM job"), "1");
 }

@@ -12,6 +12,7 @@ async fn every_case_holds() {
     let server = server().await;
     leasehold_testkit::run_cases!(
         what_is_read_and_written_under_the_lock_is_never_lost(server.reset()),
+        a_higher_isolation_level_is_lowered_only_on_request(server.reset()),
         a_lock_that_is_held_is_not_waited_for_longer_than_was_asked(server.reset()),
         names_whose_short_hashes_collide_are_held_together_and_the_applications_own_locks_do_not_matter(
             server.reset()
@@ -51,9 +52,22 @@ async fn a_standby_is_refused_until_it_is_promoted() {
 }
 
 async fn what_is_read_and_written_under_the_lock_is_never_lost(server: &PostgresServer) {
-    // The worst default there is: each snapshot would be older than the lock.
-    server.sql("ALTER ROLE postgres SET default_transaction_isolation = 'repeatable read'");
     count_together(server, &server.url()).await;
+}
+
+async fn a_higher_isolation_level_is_lowered_only_on_request(server: &PostgresServer) {
+    let mut client = client(&server.url()).await;
+    let show = async |tx: &Transaction<'_>| tx.query_one("SHOW transaction_isolation", &[]).await;
+    for level in ["repeatable read", "serializable"] {
+        client.batch_execute(&format!("SET default_transaction_isolation = '{level}'")).await.unwrap();
+        for lock in [TransactionLock::exclusive("run"), TransactionLock::shared("run")] {
+            let refused = lock.run(&mut client, show).await.unwrap_err();
+            assert!(matches!(refused, LockError::Snapshot { .. }), "{refused}");
+            assert!(refused.to_string().contains(".read_committed()"), "{refused}");
+            let seen = lock.read_committed().run(&mut client, show).await.unwrap();
+            assert_eq!(seen.get::<_, &str>(0), "read committed");
+        }
+    }
 }
 
 /// Workers read a number and write the next one, by way of `url`.
