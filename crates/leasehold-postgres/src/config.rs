@@ -58,8 +58,8 @@ const DEFAULT_PORT: u16 = 5432;
 /// `verify-ca` verifies the issuer of its certificate, and `verify-full` also its host name.
 ///
 /// `sslrootcert` is a PEM file of authorities. It defaults to `~/.postgresql/root.crt` if that exists, and
-/// otherwise to the system's authorities. With this parameter, `require` means `verify-ca`, while `prefer`
-/// ignores it with a warning. The system's authorities sign for anybody, so `sslrootcert=system` implies
+/// otherwise to the system's authorities. With this parameter, `require` means `verify-ca`, and `prefer`
+/// is refused. The system's authorities sign for anybody, so `sslrootcert=system` implies
 /// `verify-full`, and refuses a weaker mode.
 ///
 /// `sslcert` and `sslkey` are PEM files with a client certificate and its unencrypted key. They default to

@@ -155,16 +155,6 @@ fn check_durability(facts: &Facts, findings: &mut Vec<Finding>) {
             text: text.to_owned(),
         });
     }
-    if fact(facts, "synchronous_commit") == Some("off") {
-        let text = "synchronous_commit is off for this user. A crash of the server loses the latest changes, and two \
-                    replicas may then hold one lease until the first one's lease ends. Turn it on for the user that \
-                    leasehold connects as.";
-        findings.push(Finding {
-            severity: Severity::Danger,
-            code: "synchronous-commit-off",
-            text: text.to_owned(),
-        });
-    }
 }
 
 fn check_replication(facts: &Facts, findings: &mut Vec<Finding>) {
@@ -301,7 +291,7 @@ mod tests {
             ("recovery", "false"),
             ("fsync", "on"),
             ("full_page_writes", "on"),
-            ("synchronous_commit", "on"),
+            ("synchronous_commit", "off"),
             ("standbys", "1"),
             ("synchronous_standby_names", "*"),
             ("server_encoding", "UTF8"),
@@ -321,7 +311,6 @@ mod tests {
             ("recovery", "true"),
             ("default_transaction_read_only", "on"),
             ("fsync", "off"),
-            ("synchronous_commit", "off"),
             ("standbys", "1"),
             ("server_encoding", "LATIN1"),
             ("statement_timeout", "100"),
@@ -338,7 +327,6 @@ mod tests {
                 "standby",
                 "read-only",
                 "fsync-off",
-                "synchronous-commit-off",
                 "failover-may-lose",
                 "encoding",
                 "statement-timeout",

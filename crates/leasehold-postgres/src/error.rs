@@ -205,6 +205,13 @@ fn effective_code(error: &DbError) -> &SqlState {
         Some(PermanentError::Equivalent(code)) => code,
         // The store's reads fail with this code on a server that accepts no writes.
         _ if *error.code() == SqlState::ACTIVE_SQL_TRANSACTION => &SqlState::READ_ONLY_SQL_TRANSACTION,
+        // A standby refuses each query at `SERIALIZABLE`, which may be the default behind a pooler. The code
+        // alone has other meanings, and the message may be translated.
+        _ if *error.code() == SqlState::FEATURE_NOT_SUPPORTED
+            && error.routine() == Some("GetSerializableTransactionSnapshot") =>
+        {
+            &SqlState::READ_ONLY_SQL_TRANSACTION
+        }
         _ => error.code(),
     }
 }

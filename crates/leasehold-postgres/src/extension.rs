@@ -3,6 +3,7 @@
 //! This module is internal to the leasehold crates, and may change in any release.
 
 pub use crate::statements::may_hide_rows;
+pub use leasehold_postgres_locks::work::FLUSH;
 
 use crate::{
     Config,

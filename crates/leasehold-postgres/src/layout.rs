@@ -15,6 +15,7 @@ use crate::{
 };
 use leasehold_core::{StoreError, StoreErrorKind, Verb, driver::DriverError, format::not_migrated};
 use leasehold_fence::postgres::{Identifier, marks_sql};
+use leasehold_postgres_locks::work::FLUSH;
 use std::{cmp::Ordering, sync::Arc};
 use tokio_postgres::types::Type;
 
@@ -138,10 +139,12 @@ pub(crate) async fn lay_out(server: &Arc<Server>) -> Result<(), DriverError> {
 async fn migrate_in_transaction(connection: &Arc<Connection>, schema: &Schema) -> Result<(), DriverError> {
     // Every pooler keeps a transaction on one session. The two advisory locks end with the transaction, and
     // serialize changes to the layout and to the tables of marks.
-    let lock_sql = "BEGIN ISOLATION LEVEL READ COMMITTED; SET LOCAL lock_timeout = '30s'; SET LOCAL synchronous_commit = on; \
-                SELECT pg_catalog.pg_advisory_xact_lock(pg_catalog.hashtextextended('leasehold layout', 0)); \
-                SELECT pg_catalog.pg_advisory_xact_lock(pg_catalog.hashtextextended('leasehold marks', 0))";
-    connection.execute(lock_sql).await?;
+    let lock_sql = format!(
+        "BEGIN ISOLATION LEVEL READ COMMITTED; SET LOCAL lock_timeout = '30s'; SELECT {FLUSH}; \
+         SELECT pg_catalog.pg_advisory_xact_lock(pg_catalog.hashtextextended('leasehold layout', 0)); \
+         SELECT pg_catalog.pg_advisory_xact_lock(pg_catalog.hashtextextended('leasehold marks', 0))"
+    );
+    connection.execute(&lock_sql).await?;
     let marks = marks_sql(&identifier(schema)?);
     match inspect_schema(connection, schema).await? {
         SchemaContent::Missing => {

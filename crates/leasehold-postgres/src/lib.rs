@@ -28,6 +28,8 @@
 //! * Each change is one statement and one transaction, so a lease and its fencing token change together or
 //!   not at all. Renewals and releases compare the holder's attempt id, so a delayed copy of an old request
 //!   changes nothing.
+//! * A confirmed change of a lease is on disk. If `synchronous_commit` is off, the statement turns it on for its
+//!   own transaction. Any other value is kept.
 //! * Concurrent requests share statements and commits. Such batches cannot deadlock, and a locked row delays
 //!   only its own request.
 //! * No request waits in the server without a limit. A row that another transaction has locked causes an
@@ -75,7 +77,7 @@
 //!
 //! # Warnings
 //! When the store is opened, it warns of the settings that `leasehold doctor` reports too: `fsync`,
-//! `full_page_writes`, `synchronous_commit`, a standby, a read-only default, asynchronous replication, short
+//! `full_page_writes`, a standby, a read-only default, commits that do not wait for a standby, short
 //! timeouts, an encoding other than UTF8, few free connections, and a pooler. `doctor` sees the old
 //! transactions of other users only if its role has `pg_read_all_stats`.
 //!

@@ -117,7 +117,7 @@ fn unreachable_fault(cause: String) -> Fault {
 
 /// Whether a server rejected the login, as opposed to being unreachable or still starting.
 fn is_refusal(fault: &Fault) -> bool {
-    fault.code().is_some_and(|code| *code != SqlState::CANNOT_CONNECT_NOW)
+    fault.code().is_some_and(|code| *code != SqlState::CANNOT_CONNECT_NOW) && !fault.is_read_only()
 }
 
 /// Reports a list of hosts without a primary as unreachable instead of read-only, because that is a normal,

@@ -7,6 +7,7 @@
 mod head;
 
 use crate::{channel, config::Schema, error::LOCK_TIMEOUT};
+use leasehold_postgres_locks::work::FLUSH;
 use tokio_postgres::types::Type;
 
 /// The capacity of a connection's cache of prepared statements. Only frequent statements are prepared.
@@ -254,9 +255,9 @@ struct Builder {
     key: String,
     /// The condition that `e` is live.
     live: String,
-    /// An always-true condition that makes the server send warnings.
-    enable_warnings: String,
-    /// Like `enable_warnings`, but also limits the wait for locks.
+    /// An always-true condition that makes the commit wait for the disk, and the server send warnings.
+    write_settings: String,
+    /// Like `write_settings`, but also limits the wait for locks.
     limit_wait: String,
     /// See [`primary_condition`].
     require_primary: String,
@@ -275,9 +276,9 @@ impl Builder {
         let live = format!("((e.expires_at {GT} {NOW}) IS TRUE AND {})", session_is_alive("e.session"));
 
         // Only a warning shows that a commit has stopped waiting for a standby.
-        let enable_warnings = set_local("client_min_messages", "warning");
+        let write_settings = format!("{} AND {FLUSH}", set_local("client_min_messages", "warning"));
         let limit_wait = format!(
-            "{} AND {enable_warnings}",
+            "{} AND {write_settings}",
             set_local("lock_timeout", &LOCK_TIMEOUT.as_millis().to_string())
         );
 
@@ -297,7 +298,7 @@ impl Builder {
             class,
             key,
             live,
-            enable_warnings,
+            write_settings,
             limit_wait,
             require_primary,
             has_listeners,
@@ -308,12 +309,12 @@ impl Builder {
     /// Returns a `WITH` clause that locks the requested entries that are in their expected state, and names
     /// them `free`. It skips rows that are already locked.
     fn unlocked_rows(&self) -> String {
-        let Self { table, live, enable_warnings, .. } = self;
+        let Self { table, live, write_settings, .. } = self;
         format!(
             "WITH free AS MATERIALIZED (SELECT a.place, a.ttl, e.collection, e.name, e.item \
                FROM unnest($1, $2, $3, $4, $5, $6) WITH ORDINALITY AS a (collection, name, item, version, live, ttl, place) \
                JOIN {table} e ON {} \
-               WHERE (a.version IS NULL OR e.version {EQ} a.version AND {live} {EQ} a.live) AND {enable_warnings} \
+               WHERE (a.version IS NULL OR e.version {EQ} a.version AND {live} {EQ} a.live) AND {write_settings} \
                FOR NO KEY UPDATE OF e SKIP LOCKED)",
             same_key("a")
         )
@@ -435,7 +436,7 @@ impl Builder {
     }
 
     fn put_all(&self) -> Statement {
-        let Self { table, class, live, enable_warnings, columns, .. } = self;
+        let Self { table, class, live, write_settings, columns, .. } = self;
         // `a` holds the requests. `inserted` creates the missing entries, `free` locks the existing ones
         // whose condition holds, and `updated` overwrites those.
         //
@@ -448,7 +449,7 @@ impl Builder {
             format!(
                 "WITH a AS MATERIALIZED (SELECT * FROM unnest($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13) WITH ORDINALITY \
                    AS a (collection, name, item, value, stamp, ttl, session, keeps, channel, version, live, always, permanent, place) \
-                   WHERE {short_lock_timeout} AND {enable_warnings}), \
+                   WHERE {short_lock_timeout} AND {write_settings}), \
                  inserted AS (INSERT INTO {table} AS e (collection, name, item, value, stamp, expires_at, session) \
                    SELECT a.collection, a.name, a.item, a.value, a.stamp, {insert_expiry}, a.session FROM a \
                    WHERE a.version IS NULL AND NOT EXISTS (SELECT FROM {table} e WHERE {matches_key} OFFSET 0) AND {has_live_session} \

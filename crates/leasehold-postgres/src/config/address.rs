@@ -138,7 +138,8 @@ fn resolve_tls(settings: &Settings, env: Env<'_>) -> Result<Tls, StoreErrorKind>
     with_client_files(get("sslcert"), get("sslkey"))
 }
 
-/// Decides how the server is verified, from `sslmode` and the root certificates, by the rules of libpq.
+/// Decides how the server is verified, from `sslmode` and the root certificates. These are the rules of libpq,
+/// except that an authority that was named is never ignored while TLS is in use.
 ///
 /// Anybody can get a certificate from the system's authorities, so they are accepted only if the host name is
 /// verified too.
@@ -158,10 +159,11 @@ fn resolve_trust(
         }
         (Some(Trust::Require) | None, Some(_)) => Trust::VerifyCa,
         (Some(Trust::Prefer), Some(_)) => {
-            address::warn_once(
-                "sslmode=prefer does not check the server against sslrootcert: write sslmode=verify-full",
+            return settings.refuse(
+                "sslmode",
+                "is too weak to check the server against sslrootcert: write sslmode=verify-full, or remove \
+                 sslrootcert and PGSSLROOTCERT",
             );
-            Trust::Prefer
         }
         (trust, _) => trust.unwrap_or(Trust::Prefer),
     };
@@ -298,6 +300,8 @@ mod tests {
             ("postgres://u:canary@h?passwrod=canary", "no parameter"),
             ("postgres://u:canary@h?schema=a-b", "invalid schema"),
             ("postgres://u:canary@h?sslmode=maybe", "sslmode must be"),
+            ("postgres://u:canary@h?sslmode=prefer&sslrootcert=ca.pem", "write sslmode=verify-full"),
+            ("postgres://u:canary@h?sslmode=allow&sslrootcert=ca.pem", "write sslmode=verify-full"),
             ("postgres://h:7/a@b", "as %40"),
             ("postgres://h?connections=0", "1 to 64"),
             ("postgres://h?migrate=perhaps", "true or false"),

@@ -75,7 +75,8 @@ async fn sslmode_checks_as_much_as_it_says() {
         ("verify-full", "localhost", true),
         ("verify-ca", "127.0.0.1", true),
         ("require", "127.0.0.1", true),
-        ("prefer", "127.0.0.1", true),
+        // It would not check the server against the authority that the address names.
+        ("prefer", "127.0.0.1", false),
         // The server takes no connection that is not encrypted.
         ("disable", "127.0.0.1", false),
     ] {

@@ -7,6 +7,7 @@ mod batches;
 mod common;
 mod compat;
 mod conformance;
+mod crashes;
 mod full;
 mod layout;
 mod login;

@@ -170,3 +170,14 @@ async fn switchover(demote: impl AsyncFnOnce(&mut PostgresServer)) {
     let seen = within(retry(async || reader.inspect(&next.name).await)).await;
     assert_eq!(seen.claim(), Some(&next), "a store that only reads has left the former primary too");
 }
+
+/// A pooler keeps the store from choosing its isolation level, so the standby refuses even the first query.
+#[tokio::test]
+async fn a_standby_at_serializable_is_recognized_behind_a_pooler() {
+    let primary = server(Postgres::new()).await;
+    primary.sql("ALTER ROLE postgres SET default_transaction_isolation = serializable");
+    let standby = Postgres::new().standby_of(&primary).start().await.unwrap();
+    let pooler = PgBouncer::new(PoolMode::Transaction).in_front_of(&standby).await.unwrap();
+    let refused = PostgresStore::with(&crate::common::config(&pooler.url())).await.unwrap_err();
+    assert_eq!(*refused.kind(), StoreErrorKind::ReadOnly, "{refused}");
+}
