@@ -56,9 +56,9 @@ async fn committed_runs_once_after_a_cut_commit(stage: Stage<'_>, addr: SocketAd
     const BYTES_BEFORE_CUT: usize = leasehold_postgres_locks::work::RELEASE.len() + 9;
     type Cut = fn(&Proxy);
     let cuts: [(&str, Cut); 3] = [
-        ("the answer is lost", |proxy| proxy.lose_reply_to(1, "COMMIT")),
+        ("the answer is lost", |proxy| proxy.lose_reply_to(1, "COMMIT\0")),
         ("the request is lost", |proxy| proxy.truncate(Direction::Up, BYTES_BEFORE_CUT)),
-        ("the link breaks behind the request", |proxy| proxy.cut_after(1, "COMMIT")),
+        ("the link breaks behind the request", |proxy| proxy.cut_after(1, "COMMIT\0")),
     ];
     let proxy = Arc::new(Proxy::framed(addr, framing()).await.unwrap());
     let worker = stage.worker_at(proxy.addr());
