@@ -9,7 +9,10 @@ use leasehold_testkit::{
     steps::{PATIENCE, within},
 };
 use sqlx::PgPool;
-use std::{net::SocketAddr, sync::Arc};
+use std::{
+    net::SocketAddr,
+    sync::{Arc, LazyLock},
+};
 
 recipe!("billing");
 recipe!("import");
@@ -45,8 +48,11 @@ fn ids(server: &PostgresServer, table: &str) -> String {
     server.sql(&format!("SELECT array_agg(id ORDER BY id) FROM {table}"))
 }
 
-fn night(number: i64) -> SlotId {
-    SlotId { schedule: "billing".try_into().unwrap(), slot: Slot::from_unix(number * 86_400) }
+/// Counts from 80 days ago, because a fixed date would become too old for its mark.
+#[expect(clippy::disallowed_methods, reason = "the database compares slots with the time of day")]
+pub(super) fn night(number: i64) -> SlotId {
+    static TODAY: LazyLock<i64> = LazyLock::new(|| Slot::at(std::time::SystemTime::now()).unix() / 86_400);
+    SlotId { schedule: "billing".try_into().unwrap(), slot: Slot::from_unix((*TODAY - 80 + number) * 86_400) }
 }
 
 #[tokio::test]

@@ -1,7 +1,10 @@
 //! Writes to SQLite and to objects, which have no connection to cut.
 
-use super::interrupted::{Holder, PAUSE, next_holder, next_node};
-use leasehold::{BoxError, Node, schedule::Slot};
+use super::{
+    interrupted::{Holder, PAUSE, next_holder, next_node},
+    jobs::night,
+};
+use leasehold::{BoxError, Node};
 use leasehold_fence::{Committed, SlotId, sqlite::Database};
 use leasehold_testkit::Interruption;
 use object_store::{
@@ -65,14 +68,12 @@ async fn a_repeated_slot_bills_each_row_of_a_file_once() {
             let tables =
                 "CREATE TABLE invoice (number); CREATE TABLE due (number); INSERT INTO due VALUES (1)";
             db.execute_batch(tables).unwrap();
-            let night =
-                |unix| SlotId { schedule: "billing".try_into().unwrap(), slot: Slot::from_unix(unix) };
             let repeat = async {
                 db.execute_batch("INSERT INTO due VALUES (2)").unwrap();
                 job(file.clone(), night(0)).await
             };
             let _: Committed = point.run(job(file.clone(), night(0)), repeat).await.rival.unwrap();
-            assert!(job(file.clone(), night(86_400)).await.unwrap().is_new());
+            assert!(job(file.clone(), night(1)).await.unwrap().is_new());
             assert_eq!(numbers(&file), [1, 2]);
         });
         trials.await;

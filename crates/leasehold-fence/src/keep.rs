@@ -18,3 +18,7 @@ const MAX: Duration = DAY.saturating_mul(36_525);
 pub(crate) fn clamp(retention: Duration) -> Duration {
     retention.clamp(MIN, MAX)
 }
+
+/// The message for a slot that is older than the retention, and has no mark.
+pub(crate) const TOO_OLD: &str = "the slot is older than marks are kept, so it may have taken effect already; nothing \
+    was written: check that it has not, and run it with a `keep_for` that is longer than its age";

@@ -27,6 +27,9 @@
 //!   token run concurrently. Later ones queue behind a waiting one, so a former holder cannot keep the new
 //!   one out.
 //! * That wait is [limited](#if-the-old-holder-is-in-the-way).
+//! * A confirmed commit is on disk. If `synchronous_commit` is off, the check of the token turns it on for its
+//!   transaction, and any other value is kept. The SQL function `fenced` and the triggers do not do that, so
+//!   other programs must.
 //! * The server ends the transaction of a paused writer when it has been [idle](#idle-transactions) for too long.
 //!
 //! # What is not guaranteed
@@ -66,6 +69,7 @@
 //! release 0.1.3 and earlier wait without a limit until you run `leasehold doctor --migrate` again.
 //!
 //! # Isolation, and other programs
+//! Your statements run at the session's isolation level, unless you choose another.
 //! Above `READ COMMITTED`, a transaction fails with a serialization failure if the mark was raised since its
 //! snapshot. Retry the transaction: its token is then either accepted or refused as stale.
 //!
@@ -86,7 +90,7 @@
 mod column;
 mod database;
 pub(crate) mod holders;
-pub(crate) mod idle;
+mod idle;
 pub(crate) mod install;
 mod known_fence;
 mod marks;
@@ -97,7 +101,7 @@ mod pool;
 pub(crate) mod progress;
 pub(crate) mod refused;
 pub(crate) mod statements;
-pub(crate) mod trigger;
+mod trigger;
 pub(crate) mod turns;
 
 pub use column::FenceColumn;
@@ -115,9 +119,6 @@ pub use leasehold_postgres_locks::{CommitError, Identifier, IdentifierError, Tab
 
 /// The default schema of the marks, quoted.
 pub(crate) const SCHEMA: &str = "\"leasehold\"";
-
-/// The column in which the queries that accept a fencing token report whether they have raised the mark.
-pub(crate) const HAS_RAISED_COLUMN: usize = 1;
 
 /// Returns the SQL that installs fencing in an existing schema, such as the lease store's `leasehold`.
 ///

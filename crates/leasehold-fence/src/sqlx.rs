@@ -36,6 +36,7 @@ mod once;
 mod opened;
 mod progress;
 mod resource;
+mod statement;
 mod step;
 mod transaction;
 mod turns;
@@ -48,20 +49,20 @@ pub use opened::{Opened, Transaction};
 use crate::{
     Retirement, keep,
     postgres::{
-        HAS_RAISED_COLUMN, SCHEMA, idle, install,
+        SCHEMA, install,
         progress::{HAS_PROGRESS_TABLE, create_progress_if_allowed},
         refused::Report,
-        retire_sql,
-        trigger::present_sql,
+        retire_sql, statements,
         turns::Turns,
     },
 };
 use error::convert;
 use leasehold_core::{FencedError, Mark, Writer};
-use leasehold_postgres_locks::work::SAVEPOINT;
-use sqlx::{AssertSqlSafe, Executor, PgConnection, PgPool, Row};
+use leasehold_postgres_locks::work::FLUSH;
+use sqlx::{AssertSqlSafe, Executor, PgConnection, PgPool, PgTransaction, Row};
+use statement::statement;
 use std::{error::Error, fmt, sync::Arc, time::Duration};
-use transaction::{ConnectionGuard, READ_COMMITTED, finish, statement};
+use transaction::{ConnectionGuard, READ_COMMITTED, finish};
 
 /// Runs fenced, exactly-once and locked transactions on a sqlx pool. Clones share the pool.
 ///
@@ -140,7 +141,7 @@ impl Database {
             .bind(prefix)
             .bind(marks.min_token)
             .bind(marks.max_token);
-        let removed = tx.fetch_one(call).await.and_then(|row| row.try_get(0)).map(i64::unsigned_abs);
+        let removed = call.fetch_one(&mut tx).await.and_then(|row| row.try_get(0)).map(i64::unsigned_abs);
 
         let result = finish(tx, removed.map_err(error::retire_refused).map_err(TransactionError::Work)).await;
         guard.return_to_pool();
@@ -148,14 +149,14 @@ impl Database {
     }
 
     /// Creates whatever is missing or outdated, under the lock that serialises installations.
-    async fn install_in(&self, tx: &mut PgConnection) -> sqlx::Result<()> {
+    async fn install_in(&self, tx: &mut PgTransaction<'_>) -> sqlx::Result<()> {
         let schema = &self.schema;
         let sql = install::objects(&self.schema);
-        tx.execute(install::LOCK).await?;
+        tx.execute(AssertSqlSafe(format!("{}, {FLUSH}", install::LOCK))).await?;
 
         // IF NOT EXISTS would need the right to create schemas, even if this one is there.
         let is_missing_query = statement("SELECT pg_catalog.to_regnamespace($1) IS NULL").bind(schema);
-        let is_missing: bool = tx.fetch_one(is_missing_query).await?.try_get(0)?;
+        let is_missing: bool = is_missing_query.fetch_one(tx).await?.try_get(0)?;
         if is_missing {
             tx.execute(AssertSqlSafe(format!("CREATE SCHEMA {schema}"))).await?;
         }
@@ -164,13 +165,13 @@ impl Database {
             .bind(schema)
             .bind(install::bodies(&sql))
             .bind(install::legacy_bodies(&sql));
-        let are_current: bool = tx.fetch_one(are_current_query).await?.try_get(0)?;
+        let are_current: bool = are_current_query.fetch_one(tx).await?.try_get(0)?;
         if !are_current {
             tx.execute(AssertSqlSafe(sql)).await?;
         }
 
         let has_progress_query = statement(HAS_PROGRESS_TABLE).bind(schema);
-        let has_progress: bool = tx.fetch_one(has_progress_query).await?.try_get(0)?;
+        let has_progress: bool = has_progress_query.fetch_one(tx).await?.try_get(0)?;
         if !has_progress {
             tx.execute(AssertSqlSafe(create_progress_if_allowed(schema))).await?;
         }
@@ -179,12 +180,11 @@ impl Database {
 
     /// Begins a transaction, [accepts](Self::accept) the writer's fencing token, runs `work`, and commits.
     ///
-    /// The transaction is always `READ COMMITTED`, **even if the database's default is higher**, so that `work`
-    /// sees everything that was committed under lower fencing tokens. If your data relies on a higher level,
-    /// [open](Opened) the database, or call [`accept`](Self::accept) in your own transaction.
+    /// The transaction has the session's isolation level. Above `READ COMMITTED`, repeat the call after a
+    /// serialization failure, which [`sql_state`] shows.
     ///
-    /// The first write under a new token commits the raised mark before `work` begins, so that other writes do
-    /// not have to wait for `work`.
+    /// The mark is raised first, in a transaction of its own. So `work` sees everything that was committed under
+    /// lower tokens, and other writes do not have to wait for `work`.
     ///
     /// # Errors
     /// [`FencedError`]. The transaction was rolled back, unless the error is `Unknown`, in which case it may
@@ -195,20 +195,14 @@ impl Database {
         F: AsyncFnOnce(&mut PgConnection) -> Result<T, E>,
     {
         // A term that is over fails here, before anything is sent.
-        mark.present(&writer)?;
+        let (fence, _) = mark.present(&writer)?;
         let mut guard = ConnectionGuard::acquire(&self.pool).await.map_err(refused)?;
-        let mut tx = guard.begin(READ_COMMITTED).await.map_err(refused)?;
+        // The first `BEGIN` adopts the statements before it, so a refusal leaves no aborted transaction.
+        let begin = format!("{}; BEGIN; COMMIT; BEGIN", statements::raise(&self.schema, mark, fence));
+        let mut tx = guard.begin(&begin).await.map_err(|error| convert(error, Report::Writer(&writer)))?;
 
-        // If the check raised the mark, commit that first, so that other writes need not wait for `work`.
-        let mut check_result = self.check(&mut tx, mark, &writer).await;
-        let has_raised = matches!(check_result, Ok(true));
-        if has_raised {
-            tx.execute(AssertSqlSafe(format!("COMMIT AND CHAIN; {SAVEPOINT}"))).await.map_err(refused)?;
-            check_result = self.check(&mut tx, mark, &writer).await;
-        }
-
-        let work_result = match check_result {
-            Ok(_) => work(&mut tx).await.map_err(|error| convert(error, Report::Writer(&writer))),
+        let work_result = match self.accept(&mut tx, mark, &writer).await {
+            Ok(()) => work(&mut tx).await.map_err(|error| convert(error, Report::Writer(&writer))),
             Err(error) => Err(error),
         };
         let result = finish(tx, work_result.map_err(TransactionError::Work)).await;
@@ -234,33 +228,10 @@ impl Database {
         mark: &Mark,
         writer: impl Writer,
     ) -> Result<(), FencedError> {
-        self.check(tx, mark, writer).await.map(drop)
-    }
-
-    /// Accepts the fencing token, limits the transaction's idle time, and returns whether the mark was
-    /// raised. The result is valid only if the transaction has done nothing else.
-    async fn check(
-        &self,
-        tx: &mut PgConnection,
-        mark: &Mark,
-        writer: impl Writer,
-    ) -> Result<bool, FencedError> {
         let (fence, trusted_for) = mark.present(&writer)?;
-        let query = statement(AssertSqlSafe(present_sql(&self.schema)))
-            .bind(idle::idle_timeout_param(trusted_for))
-            .bind(i64::from(fence))
-            .bind(format!("{fence} {}", mark.lease.as_str()))
-            .bind(mark.resource.as_str())
-            .bind(mark.lease.as_str());
-        let row = tx.fetch_one(query).await.map_err(|error| convert(error, Report::Writer(&writer)))?;
-
-        // Keep the transaction's own idle timeout if it was lower.
-        let previous_timeout: String =
-            row.try_get(idle::previous_timeout_column(row.len())).map_err(refused)?;
-        if trusted_for.is_some_and(|limit| idle::is_lower(&previous_timeout, limit)) {
-            tx.execute(statement(idle::RESTORE).bind(previous_timeout)).await.map_err(refused)?;
-        }
-        row.try_get(HAS_RAISED_COLUMN).map_err(refused)
+        // `tx` may be outside of a transaction, so the query must have no parameters.
+        let sql = AssertSqlSafe(statements::present(&self.schema, mark, fence, trusted_for));
+        tx.execute(sql).await.map(drop).map_err(|error| convert(error, Report::Writer(&writer)))
     }
 }
 

@@ -9,7 +9,7 @@ use leasehold_core::{
     Fence, FencedError, Mark, Writer,
     fenced::{MAX_JUMP, compare},
 };
-use leasehold_postgres_locks::{Identifier, TableName};
+use leasehold_postgres_locks::{Identifier, TableName, work::FLUSH};
 use tokio_postgres::{
     GenericClient, Row,
     error::SqlState,
@@ -60,10 +60,10 @@ impl FenceColumn {
         Self {
             try_raise_sql: format!(
                 "{raise} AND EXISTS (SELECT FROM {table} WHERE {key} = $2 FOR NO KEY UPDATE SKIP LOCKED) \
-                 RETURNING {SET_IDLE_TIMEOUT}"
+                 RETURNING {FLUSH}, {SET_IDLE_TIMEOUT}"
             ),
             raise_sql: format!(
-                "{raise} AND (SELECT {}) RETURNING {RESTORE_WAIT}, {SET_IDLE_TIMEOUT}",
+                "{raise} AND (SELECT {}) RETURNING {RESTORE_WAIT}, {FLUSH}, {SET_IDLE_TIMEOUT}",
                 limit_wait(DEFAULT_LOCK_TIMEOUT)
             ),
             writers_sql: format!("SELECT {}", holders(&is_table_writer)),

@@ -20,22 +20,26 @@ pub(super) const SET_IDLE_TIMEOUT: &str = "pg_catalog.current_setting('idle_in_t
     THEN pg_catalog.set_config('idle_in_transaction_session_timeout', '5min', true) END";
 
 /// The statement that sets the transaction's idle timeout back to `$1`.
-pub(crate) const RESTORE: &str =
-    "SELECT pg_catalog.set_config('idle_in_transaction_session_timeout', $1, true)";
+const RESTORE: &str = "SELECT pg_catalog.set_config('idle_in_transaction_session_timeout', $1, true)";
 
 /// The units of the server's settings, in milliseconds. Values without a unit are in milliseconds.
 const UNITS: [(&str, u128); 5] =
     [("ms", 1), ("s", 1_000), ("min", 60_000), ("h", 3_600_000), ("d", 86_400_000)];
 
 /// Formats `trusted_for` as the parameter `$1` of [`SET_IDLE_TIMEOUT`].
-pub(crate) fn idle_timeout_param(trusted_for: Option<Duration>) -> Option<String> {
+pub(super) fn idle_timeout_param(trusted_for: Option<Duration>) -> Option<String> {
     // Zero would mean no limit, and the setting is a signed 32-bit integer.
     trusted_for.map(|left| format!("{}ms", left.as_millis().clamp(1, i32::MAX as u128)))
 }
 
-/// Returns the index of the previous timeout in a row that ends with the two items of [`SET_IDLE_TIMEOUT`].
-pub(crate) const fn previous_timeout_column(column_count: usize) -> usize {
-    column_count - 2
+/// Returns an expression without parameters that lowers the transaction's idle timeout to `millis`.
+pub(super) fn limit_idle(millis: u128) -> String {
+    const OWN_LIMIT: &str = "pg_catalog.current_setting('idle_in_transaction_session_timeout')";
+    let millis = millis.clamp(1, i32::MAX as u128);
+    format!(
+        "CASE WHEN pg_catalog.texteq({OWN_LIMIT}, '0') OR pg_catalog.interval_gt({OWN_LIMIT}::interval, '{millis} ms') \
+         THEN pg_catalog.set_config('idle_in_transaction_session_timeout', '{millis}', true) END"
+    )
 }
 
 /// Restores the transaction's previous idle timeout if that was shorter. `rows` come from a query that ends
@@ -49,7 +53,7 @@ pub(super) async fn restore_lower_limit<C: GenericClient + Sync>(
     trusted_for: Option<Duration>,
 ) -> Result<(), FencedError> {
     let Some(row) = rows.first() else { return Ok(()) };
-    let previous_timeout: String = row.try_get(previous_timeout_column(row.len())).map_err(refused)?;
+    let previous_timeout: String = row.try_get(row.len() - 2).map_err(refused)?;
     if trusted_for.is_some_and(|limit| is_lower(&previous_timeout, limit)) {
         tx.query_typed(RESTORE, &[(&previous_timeout, Type::TEXT)]).await.map_err(refused)?;
     }
@@ -58,7 +62,7 @@ pub(super) async fn restore_lower_limit<C: GenericClient + Sync>(
 
 /// Returns whether `previous_timeout`, a setting such as `90s`, is shorter than `limit`. Zero means no
 /// timeout.
-pub(crate) fn is_lower(previous_timeout: &str, limit: Duration) -> bool {
+fn is_lower(previous_timeout: &str, limit: Duration) -> bool {
     let unit_start = previous_timeout.find(|c: char| !c.is_ascii_digit()).unwrap_or(previous_timeout.len());
     let (number, unit) = previous_timeout.split_at(unit_start);
     let unit_millis = UNITS.iter().find(|(name, _)| *name == unit).map_or(1, |(_, millis)| *millis);

@@ -5,6 +5,7 @@
 
 use super::{Identifier, commit, holders::holders, progress, refused};
 use leasehold_core::FencedError;
+use leasehold_postgres_locks::work::FLUSH;
 use tokio_postgres::{
     Client, IsolationLevel,
     types::{ToSql, Type},
@@ -27,7 +28,7 @@ pub async fn install_marks(client: &mut Client, schema: &Identifier) -> Result<(
     // lock.
     let begin = client.build_transaction().isolation_level(IsolationLevel::ReadCommitted).start();
     let tx = begin.await.map_err(refused)?;
-    tx.batch_execute(LOCK).await.map_err(refused)?;
+    tx.batch_execute(&format!("{LOCK}, {FLUSH}")).await.map_err(refused)?;
 
     let schema = schema.to_string();
     let sql = objects(&schema);

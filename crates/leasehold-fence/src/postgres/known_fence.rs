@@ -1,10 +1,11 @@
-//! A process-wide cache of the fencing token that each mark is known to have reached. On a hit, a write can
-//! send its work without waiting for the result of the check.
+//! A process-wide cache of the fencing token that each mark is known to have reached. On a hit, a write need
+//! not raise the mark first.
 //!
 //! A *mark* is the highest fencing token that a resource has accepted for a lease; a [`Mark`] is its key.
 //!
 //! The cache is only a hint. The server checks every write. After a false hit, the mark is merely raised in
-//! the same transaction as the user's statements, instead of in an earlier one.
+//! the same transaction as the user's statements, instead of in an earlier one. That is harmless only at
+//! `READ COMMITTED`, so writes at a higher level leave no entry.
 
 use leasehold_core::{Fence, Mark};
 use std::{
@@ -38,8 +39,8 @@ impl KnownFence {
         self.entry.load(Ordering::Relaxed) == self.hash
     }
 
-    /// Records that the mark has accepted this token.
-    pub(super) fn remember(&self) {
-        self.entry.store(self.hash, Ordering::Relaxed);
+    /// Records whether the next write under this token may rely on the cache.
+    pub(super) fn set(&self, is_known: bool) {
+        self.entry.store(if is_known { self.hash } else { 0 }, Ordering::Relaxed);
     }
 }

@@ -7,21 +7,20 @@
 //! the transaction itself.
 
 use super::{
-    HAS_RAISED_COLUMN, Identifier, SCHEMA,
+    Identifier, SCHEMA,
     idle::{SET_IDLE_TIMEOUT, idle_timeout_param, restore_lower_limit},
     known_fence::KnownFence,
     refused::{Report, commit, convert, not_committed, refused, refused_with, retire_advice},
-    retire_sql,
+    retire_sql, statements,
 };
 use crate::Retirement;
 use leasehold_core::{FencedError, Mark, Writer};
-use leasehold_postgres_locks::work::{self as transaction, SAVEPOINT};
+use leasehold_postgres_locks::work::{self as transaction, FLUSH};
 use std::{error::Error, pin::pin};
 use tokio_postgres::{Client, GenericClient, IsolationLevel, Transaction, types::Type};
 
-/// An SQL expression for whether the mark was raised. It tests whether the transaction has written anything,
-/// so it is valid only if the transaction has done nothing but accept a fencing token.
-pub(super) const HAS_RAISED_SQL: &str = "pg_catalog.pg_current_xact_id_if_assigned() IS NOT NULL";
+/// The column in which the check of a token reports whether the transaction is `READ COMMITTED`.
+const IS_READ_COMMITTED_COLUMN: usize = 1;
 
 /// Runs `work` in a new transaction, and commits it if the writer's fencing token is accepted and `work`
 /// succeeds. Short for [`Marks::write`] with the schema `leasehold`.
@@ -98,16 +97,16 @@ impl Marks {
     /// Begins a transaction, accepts the writer's fencing token, runs `work`, and commits. `Ok` means
     /// committed.
     ///
-    /// The first write under a new fencing token commits the raised mark before `work` begins. Other writes
-    /// therefore need not wait for `work`, and lower tokens stay refused even if `work` fails.
+    /// The transaction has the session's isolation level. Above `READ COMMITTED`, repeat the call after a
+    /// serialization failure, which [`sql_state`](super::sql_state) shows.
     ///
-    /// Later writes of a term pipeline the check with the first statement of `work`, which saves a round
-    /// trip. The server runs the check first. If it refuses the token, no statement of `work` takes effect,
-    /// and the future of `work` is dropped. Side effects outside of the database may have begun by then.
+    /// The mark is raised first, in a transaction of its own. So `work` sees everything that was committed under
+    /// lower tokens, other writes need not wait for `work`, and lower tokens stay refused even if `work` fails.
+    /// At `READ COMMITTED`, only the first write of a term needs that round trip.
     ///
-    /// The transaction is always `READ COMMITTED`, **even if the database's default is higher**, so that `work`
-    /// sees everything that was committed under lower fencing tokens. If your data relies on a higher level,
-    /// open a [`Database`](super::Database), or call [`accept`](Self::accept) in your own transaction.
+    /// The transaction of `work` checks the token again, in the same round trip as its first statement. The
+    /// server runs the check first. If it refuses the token, no statement of `work` takes effect, and the future
+    /// of `work` is dropped. Side effects outside of the database may have begun by then.
     ///
     /// # Errors
     /// [`FencedError`]. The transaction was rolled back, unless the error is `Unknown`, in which case it may
@@ -127,54 +126,32 @@ impl Marks {
     {
         // A term that is over fails here, before anything is sent.
         let (fence, trusted_for) = mark.present(&writer)?;
-        let begin = client.build_transaction().isolation_level(IsolationLevel::ReadCommitted).start();
-        let tx = begin.await.map_err(refused)?;
-
         let cache_entry = KnownFence::new(fence, &self.schema, mark);
-        // If the mark is known to have this token already, `work` need not wait for the check. A bare token
-        // (`trusted_for` is `None`) never relies on the cache: the same small number may be used with several
-        // databases, which the cache cannot tell apart.
-        let can_pipeline = trusted_for.is_some() && cache_entry.is_known();
-        let work_result = if can_pipeline {
-            transaction::begin(&tx, pin!(self.accept_pipelined(&tx, mark, &writer, work))).await
-        } else {
-            if let Err(error) = self.raise_and_accept(&tx, mark, &writer).await {
-                // The rollback is awaited, so that the client is ready again when the caller gets the error.
-                let _ = tx.rollback().await;
-                return Err(error);
-            }
-            cache_entry.remember();
-            work(&tx).await.map_err(|error| convert(error, Report::Writer(&writer)))
-        };
+        // A bare token (`trusted_for` is `None`) never relies on the cache: the same small number may be used
+        // with several databases, which the cache cannot tell apart.
+        if trusted_for.is_none() || !cache_entry.is_known() {
+            let raised = client.batch_execute(&statements::raise(&self.schema, mark, fence)).await;
+            raised.map_err(|error| convert(error, Report::Writer(&writer)))?;
+        }
 
+        let tx = client.transaction().await.map_err(refused)?;
+        let acceptance = async {
+            let is_read_committed = self.check(&tx, mark, &writer).await?;
+            // Above that level, a false hit would take the snapshot before a former holder's last commit.
+            cache_entry.set(is_read_committed);
+            Ok(())
+        };
+        let work_result = transaction::begin(&tx, pin!(Self::pipeline(acceptance, &tx, &writer, work))).await;
         transaction::finish(tx, work_result)
             .await
             .map_err(|error| not_committed(error, Report::Writer(&writer)))?
     }
 
-    /// Accepts the fencing token. If that raised the mark, it commits, and accepts the token again in a new
-    /// transaction. No work may be sent meanwhile: if that commit failed, the work would run outside of any
-    /// transaction.
-    async fn raise_and_accept(
-        &self,
-        tx: &Transaction<'_>,
-        mark: &Mark,
-        writer: impl Writer,
-    ) -> Result<(), FencedError> {
-        let has_raised = transaction::begin(tx, pin!(self.check(tx, mark, &writer))).await?;
-        if has_raised {
-            tx.batch_execute(&format!("COMMIT AND CHAIN; {SAVEPOINT}")).await.map_err(refused)?;
-            self.accept(tx, mark, writer).await?;
-        }
-        Ok(())
-    }
-
     /// Checks the token and runs `work` concurrently, and succeeds only if both do. The check is polled
     /// first, because the server handles statements in the order in which they are first polled.
-    async fn accept_pipelined<T, E, F>(
-        &self,
+    async fn pipeline<T, E, F>(
+        acceptance: impl Future<Output = Result<(), FencedError>>,
         tx: &Transaction<'_>,
-        mark: &Mark,
         writer: impl Writer,
         work: F,
     ) -> Result<T, FencedError>
@@ -182,8 +159,9 @@ impl Marks {
         E: Into<Box<dyn Error + Send + Sync>>,
         F: AsyncFnOnce(&Transaction<'_>) -> Result<T, E>,
     {
-        let mut acceptance = pin!(self.accept(tx, mark, &writer));
-        let mut work_future = pin!(work(tx));
+        let mut acceptance = pin!(acceptance);
+        // `work` is not even called if the check fails before it is sent.
+        let mut work_future = pin!(async { work(tx).await });
         let work_result = tokio::select! {
             biased;
             check_result = &mut acceptance => {
@@ -254,8 +232,8 @@ impl Marks {
         commit(tx).await.map(|()| removed.unsigned_abs())
     }
 
-    /// Accepts the fencing token, and returns whether that raised the mark ([`HAS_RAISED_SQL`]). Also limits
-    /// the transaction's idle time.
+    /// Accepts the fencing token, and returns whether the transaction is `READ COMMITTED`. Also limits the
+    /// transaction's idle time, and has its commit flushed.
     async fn check<C>(&self, tx: &C, mark: &Mark, writer: impl Writer) -> Result<bool, FencedError>
     where
         C: GenericClient + Sync,
@@ -265,7 +243,12 @@ impl Marks {
         // next statement to another session.
         let rows = tx
             .query_typed(
-                &format!("SELECT {}.fenced($2, $3, $4), {HAS_RAISED_SQL}, {SET_IDLE_TIMEOUT}", self.schema),
+                &format!(
+                    "SELECT {}.fenced($2, $3, $4), \
+                     pg_catalog.texteq(pg_catalog.current_setting('transaction_isolation'), 'read committed'), \
+                     {FLUSH}, {SET_IDLE_TIMEOUT}",
+                    self.schema
+                ),
                 &[
                     (&idle_timeout_param(trusted_for), Type::TEXT),
                     // The type `varchar` selects the function that waits with the rights of this role.
@@ -277,6 +260,6 @@ impl Marks {
             .await
             .map_err(|error| convert(error, Report::Writer(&writer)))?;
         restore_lower_limit(tx, &rows, trusted_for).await?;
-        rows.first().map_or(Ok(false), |row| row.try_get(HAS_RAISED_COLUMN)).map_err(refused)
+        rows.first().map_or(Ok(false), |row| row.try_get(IS_READ_COMMITTED_COLUMN)).map_err(refused)
     }
 }

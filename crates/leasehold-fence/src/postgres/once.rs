@@ -23,7 +23,7 @@ use super::{
 use crate::keep;
 use attempt::SHOW_TOKEN;
 use leasehold_core::schedule::{Committed, SlotId};
-use leasehold_postgres_locks::work::{self, LIMIT_IDLE, SAVEPOINT};
+use leasehold_postgres_locks::work::{self, FLUSH, LIMIT_IDLE, SAVEPOINT};
 use std::{pin::pin, time::Duration};
 use tokio_postgres::{
     Client, IsolationLevel, Transaction,
@@ -62,6 +62,8 @@ use tokio_postgres::{
 ///   drivers report that as success.
 /// - Above `READ COMMITTED`, a mark that was committed since the snapshot causes an error, SQLSTATE `40001`.
 ///   Repeat the transaction.
+/// - Refuse a slot that is older than 90 days, because its mark may have expired.
+/// - If `synchronous_commit` is off, turn it on for this transaction.
 /// - Remove old marks now and then, outside of that transaction:
 ///   `DELETE FROM leasehold.slot_mark WHERE expires_at < now()`.
 ///
@@ -97,6 +99,19 @@ pub(crate) enum MarkOutcome {
     Inserted,
     /// An earlier transaction has committed the mark and the effect.
     AlreadyMarked,
+    /// The mark is new, but an earlier one may have expired. This transaction must be rolled back.
+    TooOld,
+}
+
+impl MarkOutcome {
+    /// `is_too_old` is the first value of the row that [`mark_sql`] yields, if there is one.
+    pub(crate) const fn new(is_too_old: Option<bool>) -> Self {
+        match is_too_old {
+            None => Self::AlreadyMarked,
+            Some(false) => Self::Inserted,
+            Some(true) => Self::TooOld,
+        }
+    }
 }
 
 impl SlotTransaction {
@@ -114,8 +129,10 @@ impl SlotTransaction {
     /// Sets how long to keep the mark: one day to a hundred years; other values are clamped. Default: 90
     /// days.
     ///
-    /// If a slot runs again after its mark has expired, the effect is repeated. Choose a duration longer than
-    /// the period for which the schedule catches up on missed slots.
+    /// The time counts from the run, or from the slot if that is later. An older slot that has no mark is
+    /// refused with [`OnceError::TooOld`], so choose a duration longer than the period for which the schedule
+    /// catches up on missed slots. A longer duration does not bring expired marks back: their slots are then
+    /// accepted again, and repeat their effect.
     pub fn keep_for(mut self, keep: Duration) -> Self {
         self.retention = keep::clamp(keep);
         self
@@ -133,15 +150,15 @@ impl SlotTransaction {
     /// Each call first tries to delete the expired marks of all schedules, in a separate transaction.
     ///
     /// # What is guaranteed
-    /// * While the mark is [kept](Self::keep_for), `effect` is committed at most once per slot, however often
-    ///   and wherever this is called, at every isolation level.
+    /// * `effect` is committed at most once per slot, however often and wherever this is called, at every
+    ///   isolation level. A slot whose mark may have [expired](Self::keep_for) is refused.
     /// * Of two concurrent calls, the later one waits until the earlier one's transaction has ended. Then it
     ///   finds the mark, or does the work. After six minutes, or after the session's own `lock_timeout`, it
     ///   fails with [`OnceError::Busy`].
     /// * In the job of a schedule, a call does not wait for a run that held the same lease before: it ends
     ///   that run's session. Both calls must be in the job's own task, and the role must be allowed to end the
     ///   session, as it is for its own sessions. A commit that waits for a standby is not ended.
-    /// * `Ok` means committed.
+    /// * `Ok` means committed, and on disk even if `synchronous_commit` is off.
     /// * If this future is dropped or this process is killed, the transaction is rolled back, unless the
     ///   commit was already sent.
     ///
@@ -180,6 +197,10 @@ impl SlotTransaction {
                 // The rollback is awaited, so that the client is ready again when the caller gets the result.
                 let _ = tx.rollback().await;
                 return Ok(Committed::earlier(self.id));
+            }
+            Ok(MarkOutcome::TooOld) => {
+                let _ = tx.rollback().await;
+                return Err(OnceError::TooOld);
             }
             Err(error) => {
                 // Roll back first, because the blocking session cannot be looked up in an aborted
@@ -242,7 +263,7 @@ impl SlotTransaction {
                 ],
             )
             .await?;
-        Ok(if rows.is_empty() { MarkOutcome::AlreadyMarked } else { MarkOutcome::Inserted })
+        Ok(MarkOutcome::new(rows.first().map(|row| row.try_get(0)).transpose()?))
     }
 }
 
@@ -263,16 +284,22 @@ pub(crate) fn clean_up_sql(schema: &str, attempt: Option<&Attempt>) -> String {
 const RUN_LOCK_KEY: &str = "pg_catalog.hashtextextended($1, $2)";
 
 /// Returns the statement that marks the slot of schedule `$1` at the Unix time `$2`, for `$3` seconds. The
-/// statement yields a row if the mark is new. It then also limits the transaction's idle time, and takes the
-/// lock of [`RUN_LOCK_KEY`], and those of the [`Attempt`] with the place `$4` and the token `$5`.
+/// statement yields a row if the mark is new, whose first value says whether an earlier mark may have expired. It
+/// then also limits the transaction's idle time, has its commit flushed, and takes the lock of [`RUN_LOCK_KEY`],
+/// and those of the [`Attempt`] with the place `$4` and the token `$5`.
+///
+/// The age is read after the insert, so a mark that expires during this transaction is not missed.
 pub(crate) fn mark_sql(schema: &str) -> String {
+    const SLOT: &str = "pg_catalog.to_timestamp($2)";
+    const PLUS_RETENTION: &str = "OPERATOR(pg_catalog.+) pg_catalog.make_interval(secs => $3)";
     // The wait outlasts the five minutes for which a paused run may be idle.
     let set_lock_timeout = limit_wait("6min");
     format!(
         "INSERT INTO {schema}.slot_mark (schedule, slot, expires_at)
-         SELECT $1, pg_catalog.to_timestamp($2), pg_catalog.now() OPERATOR(pg_catalog.+) pg_catalog.make_interval(secs => $3)
+         SELECT $1, {SLOT}, GREATEST(pg_catalog.now(), {SLOT}) {PLUS_RETENTION}
          WHERE {set_lock_timeout} ON CONFLICT DO NOTHING
-         RETURNING {RESTORE_WAIT}, {LIMIT_IDLE}, pg_catalog.pg_try_advisory_xact_lock_shared({RUN_LOCK_KEY}),
+         RETURNING ({SLOT} {PLUS_RETENTION}) OPERATOR(pg_catalog.<) pg_catalog.clock_timestamp(),
+           {RESTORE_WAIT}, {LIMIT_IDLE}, {FLUSH}, pg_catalog.pg_try_advisory_xact_lock_shared({RUN_LOCK_KEY}),
            {SHOW_TOKEN}"
     )
 }

@@ -20,8 +20,9 @@ use tokio::time::Instant;
 /// * No transaction of a former term commits any more.
 /// * If a commit of this term was dropped or had an unknown outcome, a later call of [`begin`](Self::begin)
 ///   returns only once that commit has happened, or never will. So after any error, read again and go on.
-/// * Both also hold after a failover to a synchronous standby, if the sessions' `synchronous_commit` waits for
-///   it, nobody cancels that wait, and the pool no longer reaches the old primary.
+/// * Both also hold after a crash, because each commit is flushed even if `synchronous_commit` is off.
+/// * They hold after a failover to a synchronous standby too, if the sessions' `synchronous_commit` is not
+///   `local`, nobody cancels that wait, and the pool no longer reaches the old primary.
 /// * A refused token ends the term.
 ///
 /// # What is not guaranteed

@@ -57,6 +57,7 @@ pub(crate) fn is_temporary(code: &str, message: &str) -> bool {
         return !POOLER_MISTAKES.iter().any(|words| message.contains(words));
     }
     TEMPORARY_CLASSES.iter().any(|class| code.starts_with(class))
+        || is_read_only(Some(&SqlState::from_code(code)))
 }
 
 /// rustls reports a wrong certificate as invalid data.
@@ -81,8 +82,13 @@ pub(crate) fn is_conflict(code: Option<&SqlState>) -> bool {
 
 /// Returns whether a step has failed because its session cannot write.
 pub(crate) fn is_read_only(code: Option<&SqlState>) -> bool {
-    // The second is the error of `CHECK_WRITABLE`.
-    code == Some(&SqlState::READ_ONLY_SQL_TRANSACTION) || code == Some(&SqlState::ACTIVE_SQL_TRANSACTION)
+    // The second is the error of `CHECK_WRITABLE`. With the third, a standby refuses a serializable transaction.
+    let codes = [
+        SqlState::READ_ONLY_SQL_TRANSACTION,
+        SqlState::ACTIVE_SQL_TRANSACTION,
+        SqlState::FEATURE_NOT_SUPPORTED,
+    ];
+    code.is_some_and(|code| codes.contains(code))
 }
 
 /// Returns the advice for a mistake whose meaning is clear only because none of the user's statements has run.

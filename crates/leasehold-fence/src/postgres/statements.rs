@@ -1,4 +1,4 @@
-//! The statements of an opened database, for both clients.
+//! The statements of an opened database, and those that raise a mark for a plain write, for both clients.
 //!
 //! Each transaction holds an advisory lock of its own, from before its `COMMIT` can be sent until it has
 //! ended. Settling waits for that lock.
@@ -9,9 +9,9 @@
 //! Work under several leases has a mark for each. Opening raises each mark in a transaction of its own, and
 //! the user's transactions lock all of them in the order of their names. So marks cannot cause a deadlock.
 
-use super::trigger::quote_literal;
+use super::{idle::limit_idle, trigger::quote_literal};
 use leasehold_core::{Fence, FencedError, Mark, Writer, resource::Access};
-use leasehold_postgres_locks::work::SAVEPOINT;
+use leasehold_postgres_locks::work::{FLUSH, SAVEPOINT};
 use std::{
     hash::{BuildHasher, BuildHasherDefault, DefaultHasher},
     sync::atomic::{AtomicI32, Ordering},
@@ -19,11 +19,12 @@ use std::{
 
 /// A query that fails in a session that cannot write. That includes a standby, whose rows may be old, and whose
 /// locks stop no writer. It changes nothing, because a transaction may not become writable within a query.
-pub(crate) const CHECK_WRITABLE: &str = "SELECT pg_catalog.set_config('transaction_read_only', 'off', true)";
+const CHECK_WRITABLE: &str = "SELECT pg_catalog.set_config('transaction_read_only', 'off', true)";
 
 /// Ends the session if it is read-only. It would stay so after the cause is gone, and a pooler would keep it
-/// even if its client disconnects.
-pub(crate) const END_IF_READ_ONLY: &str = "SELECT pg_catalog.pg_terminate_backend(pg_catalog.pg_backend_pid()) \
+/// even if its client disconnects. A standby would refuse this query at `SERIALIZABLE`.
+pub(crate) const END_IF_READ_ONLY: &str = "SET TRANSACTION ISOLATION LEVEL READ COMMITTED; \
+    SELECT pg_catalog.pg_terminate_backend(pg_catalog.pg_backend_pid()) \
     WHERE pg_catalog.current_setting('transaction_read_only')::pg_catalog.bool";
 
 /// The lowest idle limit. A successor grants a former holder as much before it ends its session.
@@ -136,7 +137,7 @@ impl Statements {
     fn barrier(&self, request: u64, first: &str) -> String {
         format!(
             "SET TRANSACTION ISOLATION LEVEL REPEATABLE READ; SET LOCAL search_path = pg_catalog, pg_temp; \
-             {first} SET LOCAL lock_timeout = '1s'; {CHECK_WRITABLE}, pg_advisory_xact_lock({}); \
+             {first} SET LOCAL lock_timeout = '1s'; {CHECK_WRITABLE}, {FLUSH}, pg_advisory_xact_lock({}); \
              SET LOCAL lock_timeout = '15s'; SELECT {}; BEGIN; COMMIT",
             self.lock_key(request),
             call_fenced(&self.schema, RAISE, self.access.mark(), self.access.fence())
@@ -146,15 +147,11 @@ impl Statements {
     /// Returns the statements that begin the transaction of `request`, and present the token to triggers.
     /// Without an `isolation`, the session's default applies.
     pub(crate) fn begin(&self, request: u64, isolation: Option<Isolation>) -> Result<String, FencedError> {
-        const OWN_LIMIT: &str = "pg_catalog.current_setting('idle_in_transaction_session_timeout')";
-        let idle_millis = self.update_idle_limit()?;
+        let idle_limit = limit_idle(self.update_idle_limit()?.unsigned_abs().into());
         let fence = self.access.fence();
-        let issued = quote_literal(&format!("{fence} {}", self.access.mark().lease.as_str()));
+        let issued = issued_literal(self.access.mark(), fence);
         Ok(format!(
-            "{}{CHECK_WRITABLE}, {}, pg_catalog.pg_advisory_xact_lock({}), \
-             CASE WHEN pg_catalog.texteq({OWN_LIMIT}, '0') \
-               OR pg_catalog.interval_gt({OWN_LIMIT}::interval, '{idle_millis} ms') \
-             THEN pg_catalog.set_config('idle_in_transaction_session_timeout', '{idle_millis}', true) END; \
+            "{}{CHECK_WRITABLE}, {}, pg_catalog.pg_advisory_xact_lock({}), {FLUSH}, {idle_limit}; \
              SET LOCAL leasehold.fence = '{fence}'; SET LOCAL leasehold.issued = {issued}; BEGIN; {SAVEPOINT}",
             isolation.map_or("", Isolation::as_statement),
             self.accept,
@@ -175,6 +172,43 @@ impl Statements {
     }
 }
 
+/// Returns the statements that raise a mark, in a transaction of their own. A snapshot that is taken afterwards
+/// has all commits of former holders. Above `READ COMMITTED`, all but one of several such calls would fail.
+pub(crate) fn raise(quoted_schema: &str, mark: &Mark, fence: Fence) -> String {
+    let call = call_fenced(quoted_schema, RAISE, mark, fence);
+    format!("{}SELECT {call}, {FLUSH}", Isolation::ReadCommitted.as_statement())
+}
+
+/// Returns a query without parameters that accepts a token, presents it to triggers, and limits the idle time of
+/// the transaction.
+#[cfg(feature = "sqlx")]
+pub(crate) fn present(
+    quoted_schema: &str,
+    mark: &Mark,
+    fence: Fence,
+    trusted_for: Option<std::time::Duration>,
+) -> String {
+    use leasehold_postgres_locks::work::LIMIT_IDLE;
+
+    let idle_limit = trusted_for.map_or_else(|| LIMIT_IDLE.to_owned(), |left| limit_idle(left.as_millis()));
+    format!(
+        "SELECT {}, pg_catalog.set_config('leasehold.fence', '{fence}', true), \
+         pg_catalog.set_config('leasehold.issued', {}, true), {FLUSH}, {idle_limit}",
+        call_fenced(quoted_schema, RAISE, mark, fence),
+        issued_literal(mark, fence)
+    )
+}
+
+/// Returns the value of `leasehold.issued`, which tells triggers the lease that has issued the token.
+fn issued_literal(mark: &Mark, fence: Fence) -> String {
+    quote_literal(&format!("{fence} {}", mark.lease.as_str()))
+}
+
+/// Returns [`CHECK_WRITABLE`] as a transaction of its own, at a level that a standby accepts.
+pub(crate) fn check_writable() -> String {
+    format!("{}{CHECK_WRITABLE}", Isolation::ReadCommitted.as_statement())
+}
+
 fn call_fenced(quoted_schema: &str, overload: &str, mark: &Mark, fence: Fence) -> String {
     let resource = quote_literal(mark.resource.as_str());
     let lease = quote_literal(mark.lease.as_str());
@@ -187,7 +221,8 @@ pub(crate) fn probe(quoted_schema: &str) -> String {
     let table = quote_literal(&format!("{quoted_schema}.mark"));
     let call = |overload| format!("{quoted_schema}.fenced(''::pg_catalog.{overload}, '', 0)");
     format!(
-        "{CHECK_WRITABLE}; SELECT {table}::pg_catalog.regclass, {}, {} WHERE pg_catalog.pg_is_in_recovery()",
+        "{}; SELECT {table}::pg_catalog.regclass, {}, {} WHERE pg_catalog.pg_is_in_recovery()",
+        check_writable(),
         call(RAISE),
         call(ACCEPT)
     )

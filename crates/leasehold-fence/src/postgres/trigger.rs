@@ -6,11 +6,10 @@
 use super::{
     SCHEMA,
     idle::{SET_IDLE_TIMEOUT, idle_timeout_param, restore_lower_limit},
-    marks::HAS_RAISED_SQL,
     refused::{Report, convert, refused},
 };
 use leasehold_core::{FencedError, Mark, Writer};
-use leasehold_postgres_locks::{Identifier, TableName, is_refusal, said as describe_error};
+use leasehold_postgres_locks::{Identifier, TableName, is_refusal, said as describe_error, work::FLUSH};
 use std::fmt;
 use tokio_postgres::{
     GenericClient,
@@ -21,15 +20,6 @@ use tokio_postgres::{
 /// lease that issued it, or is empty if that is unknown.
 const SET_FENCE: &str = "pg_catalog.set_config('leasehold.fence', $2::pg_catalog.text, true),
     pg_catalog.set_config('leasehold.issued', $3, true)";
-
-/// Returns the query that accepts the token for the resource `$4` and the lease `$5`, reports whether that
-/// raised the mark ([`HAS_RAISED_SQL`]), and applies [`SET_FENCE`] and [`SET_IDLE_TIMEOUT`].
-pub(crate) fn present_sql(schema: &str) -> String {
-    format!(
-        "SELECT {schema}.fenced($4::pg_catalog.varchar, $5, $2), {HAS_RAISED_SQL}, {SET_FENCE}, \
-         {SET_IDLE_TIMEOUT}"
-    )
-}
 
 /// Triggers that make a table check the fencing token of every write: for tables that are written by an ORM,
 /// by another service, or manually.
@@ -112,7 +102,10 @@ impl FenceTrigger {
             (&resource.as_str(), Type::TEXT),
             (&lease.as_str(), Type::TEXT),
         ];
-        let sql = present_sql(&self.schema);
+        let sql = format!(
+            "SELECT {}.fenced($4::pg_catalog.varchar, $5, $2), {FLUSH}, {SET_FENCE}, {SET_IDLE_TIMEOUT}",
+            self.schema
+        );
         let rows =
             tx.query_typed(&sql, &params).await.map_err(|error| convert(error, Report::Writer(&writer)))?;
         restore_lower_limit(tx, &rows, trusted_for).await
@@ -125,7 +118,7 @@ impl FenceTrigger {
     /// the role lacks the `TRIGGER` privilege on the tables. It also fails if it would lock shards out,
     /// because the table is guarded for a group, or for another shard of the same group.
     pub async fn install<C: GenericClient + Sync>(&self, client: &C) -> Result<(), FencedError> {
-        let install_result = client.batch_execute(&self.to_string()).await;
+        let install_result = client.batch_execute(&format!("{self}, {FLUSH}")).await;
         install_result.map_err(|error| {
             if is_refusal(&error) { refused(error) } else { FencedError::unknown(describe_error(&error)) }
         })
@@ -170,8 +163,10 @@ pub async fn present<C: GenericClient + Sync>(tx: &C, writer: impl Writer) -> Re
         (&i64::from(fence), Type::INT8),
         (&issued, Type::TEXT),
     ];
-    let rows =
-        tx.query_typed(&format!("SELECT {SET_FENCE}, {SET_IDLE_TIMEOUT}"), &params).await.map_err(refused)?;
+    let rows = tx
+        .query_typed(&format!("SELECT {FLUSH}, {SET_FENCE}, {SET_IDLE_TIMEOUT}"), &params)
+        .await
+        .map_err(refused)?;
     restore_lower_limit(tx, &rows, trusted_for).await
 }
 

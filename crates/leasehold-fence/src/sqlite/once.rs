@@ -9,7 +9,7 @@ pub use error::OnceError;
 
 use super::work::{self, Outcome};
 use crate::keep;
-use leasehold_core::schedule::{Committed, SlotId};
+use leasehold_core::schedule::{Committed, Slot, SlotId};
 use rusqlite::{Connection, Transaction, TransactionBehavior};
 use std::time::Duration;
 
@@ -21,7 +21,7 @@ use std::time::Duration;
 /// # fn main() -> Result<(), Box<dyn std::error::Error>> {
 /// use leasehold_fence::sqlite::exactly_once;
 ///
-/// # let slot = "2026-03-01T02:00:00Z".parse().unwrap();
+/// # let slot = leasehold_core::schedule::Slot::at(std::time::SystemTime::now());
 /// # let id = leasehold_fence::SlotId { schedule: "invoices".try_into()?, slot };
 /// let mut db = rusqlite::Connection::open_in_memory()?;
 /// db.execute_batch("CREATE TABLE invoice (customer INTEGER)")?;
@@ -56,7 +56,8 @@ use std::time::Duration;
 /// # With another client
 /// Create the table yourself, begin the transaction of the effect with `BEGIN IMMEDIATE`, and insert the mark
 /// first. If no row is inserted, the effect was committed before: change nothing, and return
-/// `Committed::earlier(id)`. Otherwise return `Committed::new(id)` after the commit.
+/// `Committed::earlier(id)`. Otherwise return `Committed::new(id)` after the commit. Refuse a slot that is older
+/// than 90 days, because its mark may have expired.
 ///
 /// ```sql
 /// CREATE TABLE IF NOT EXISTS leasehold_slot_mark (
@@ -98,8 +99,10 @@ impl SlotTransaction {
     /// Sets how long to keep the mark: one day to a hundred years; other values are clamped. Default: 90
     /// days.
     ///
-    /// If a slot runs again after its mark has expired, the effect is repeated. Choose a duration longer than
-    /// the period for which the schedule catches up on missed slots.
+    /// The time counts from the run, or from the slot if that is later. An older slot that has no mark is
+    /// refused with [`OnceError::TooOld`], so choose a duration longer than the period for which the schedule
+    /// catches up on missed slots. A longer duration does not bring expired marks back: their slots are then
+    /// accepted again, and repeat their effect.
     pub fn keep_for(mut self, keep: Duration) -> Self {
         self.retention = keep::clamp(keep);
         self
@@ -109,8 +112,8 @@ impl SlotTransaction {
     /// expired marks. If the slot is already marked, `effect` is not called, and nothing changes.
     ///
     /// # What is guaranteed
-    /// * While the mark is [kept](Self::keep_for), `effect` is committed at most once per slot, however often
-    ///   and by whichever process this is called.
+    /// * `effect` is committed at most once per slot, however often and by whichever process this is called. A
+    ///   slot whose mark may have [expired](Self::keep_for) is refused.
     /// * `Ok` means committed, as durably as the connection's `synchronous` setting allows.
     ///
     /// # What is not guaranteed
@@ -136,6 +139,9 @@ impl SlotTransaction {
         if !is_first_run {
             return Ok(Committed::earlier(self.id));
         }
+        if self.is_too_old(&tx).map_err(OnceError::from_setup_error)? {
+            return Err(OnceError::TooOld);
+        }
 
         match work::run(&tx, effect).map_err(OnceError::from_setup_error)? {
             Outcome::Open(Ok(_)) => {}
@@ -152,7 +158,7 @@ impl SlotTransaction {
         tx.execute_batch(include_str!("slot_mark.sql"))?;
         let inserted_rows = tx.execute(
             "INSERT INTO main.leasehold_slot_mark (schedule, slot, expires_at) \
-             VALUES (?1, ?2, datetime('now', ?3))
+             VALUES (?1, ?2, coalesce(datetime(max(julianday('now'), julianday(?2)), ?3), '9999-12-31 23:59:59'))
              ON CONFLICT DO NOTHING",
             (
                 self.id.schedule.as_str(),
@@ -161,5 +167,11 @@ impl SlotTransaction {
             ),
         )?;
         Ok(inserted_rows == 1)
+    }
+
+    /// Returns whether an earlier mark of the slot may have expired, by the clock that expires marks.
+    fn is_too_old(&self, tx: &Transaction<'_>) -> rusqlite::Result<bool> {
+        let now: i64 = tx.query_row("SELECT CAST(strftime('%s', 'now') AS INTEGER)", [], |row| row.get(0))?;
+        Ok(self.id.slot.since(Slot::from_unix(now).time()) > self.retention)
     }
 }

@@ -8,9 +8,9 @@ use crate::postgres::{
     refused::{Report, advice, parse_fence_refusal, retire_advice},
 };
 use leasehold_core::{FencedError, error::chain};
-use leasehold_postgres_locks::{CommitError, Key, leaves_in_doubt};
+use leasehold_postgres_locks::{CommitError, Key, LockError, leaves_in_doubt};
 use sqlx::postgres::{PgDatabaseError, PgSeverity};
-use std::{error::Error, time::Duration};
+use std::{convert::Infallible, error::Error, time::Duration};
 use tokio_postgres::error::SqlState;
 
 /// The error of an exactly-once or locked transaction.
@@ -66,6 +66,20 @@ pub enum TransactionError<E> {
     SlotBusy {
         /// The session of the other run: its process, user, application and state.
         by: String,
+    },
+    /// The slot has no mark, and is older than marks are kept, so it may have taken effect already. Nothing was
+    /// written.
+    #[error("{}", crate::keep::TOO_OLD)]
+    TooOld,
+    /// The session's isolation level is above `READ COMMITTED`, so the snapshot would be older than the lock.
+    /// The work was not started.
+    #[error("{}", LockError::<Infallible>::Snapshot { key: key.clone(), level: level.clone() })]
+    #[non_exhaustive]
+    Snapshot {
+        /// The lock.
+        key: Key,
+        /// The isolation level, as the server names it.
+        level: String,
     },
 }
 

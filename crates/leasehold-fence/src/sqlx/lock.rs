@@ -24,8 +24,7 @@ impl Database {
         self.locked(&TransactionLock::exclusive(key), work).await
     }
 
-    /// Like [`exclusive`](Self::exclusive), for a shared lock or another timeout. The transaction is always
-    /// `READ COMMITTED`, **even if the database's default is higher**, so that `work` sees all that earlier
+    /// Like [`exclusive`](Self::exclusive), for a shared lock or another timeout. `work` sees all that earlier
     /// holders committed.
     ///
     /// sqlx cannot cancel a statement, so [`TransactionLock::interrupt`] does not apply: a statement of
@@ -35,6 +34,9 @@ impl Database {
     /// # Errors
     /// [`TransactionError`]. After `Unknown`, check whether the transaction committed before you retry.
     ///
+    /// A session whose isolation level is above `READ COMMITTED` is refused with [`TransactionError::Snapshot`],
+    /// unless `lock` has [`read_committed`](TransactionLock::read_committed).
+    ///
     /// A standby has locks of its own, so it is refused with [`TransactionError::Postgres`]. That connection
     /// leaves the pool, because a new one may reach the primary.
     pub async fn locked<T, E, F>(&self, lock: &TransactionLock, work: F) -> Result<T, TransactionError<E>>
@@ -42,7 +44,8 @@ impl Database {
         F: AsyncFnOnce(&mut PgConnection) -> Result<T, E>,
     {
         let mut guard = ConnectionGuard::acquire(&self.pool).await.map_err(TransactionError::Postgres)?;
-        let mut tx = guard.begin(READ_COMMITTED).await.map_err(TransactionError::Postgres)?;
+        let begin = if lock.is_read_committed() { READ_COMMITTED } else { "BEGIN" };
+        let mut tx = guard.begin(begin).await.map_err(TransactionError::Postgres)?;
         let work_result = match acquire_lock(&self.pool, &mut tx, lock).await {
             Ok(()) => work(&mut tx).await.map_err(TransactionError::Work),
             Err(error) => Err(error),
@@ -66,12 +69,12 @@ async fn acquire_lock<E>(
     lock: &TransactionLock,
 ) -> Result<(), TransactionError<E>> {
     let try_result = tx.fetch_one(AssertSqlSafe(lock.try_sql())).await;
-    let is_acquired: Option<bool> =
-        try_result.and_then(|row| row.try_get(0)).map_err(TransactionError::Postgres)?;
-    match is_acquired {
-        Some(true) => return Ok(()),
-        Some(false) => {}
-        None => return Err(TransactionError::Postgres(standby_error(lock.key()))),
+    let columns = try_result.and_then(|row| Ok((row.try_get(0)?, row.try_get(1)?)));
+    match columns.map_err(TransactionError::Postgres)? {
+        (Some(true), _) => return Ok(()),
+        (Some(false), _) => {}
+        (None, Some(level)) => return Err(TransactionError::Snapshot { key: lock.key().clone(), level }),
+        (None, None) => return Err(TransactionError::Postgres(standby_error(lock.key()))),
     }
 
     let busy = |waited| TransactionError::Busy { key: lock.key().clone(), waited };

@@ -6,7 +6,8 @@
 use super::{
     Database,
     error::{TransactionError, code},
-    transaction::{ConnectionGuard, finish, statement},
+    statement::statement,
+    transaction::{ConnectionGuard, finish},
 };
 use crate::{
     keep,
@@ -18,13 +19,14 @@ use crate::{
 };
 use leasehold_core::schedule::{Committed, SlotId};
 use leasehold_postgres_locks::work::SAVEPOINT;
-use sqlx::{AssertSqlSafe, Executor, PgConnection, Row};
+use sqlx::{AssertSqlSafe, Executor, PgConnection, PgTransaction, Row};
 use std::time::Duration;
 use tokio_postgres::error::SqlState;
 
 impl Database {
     /// Sets how long to keep the mark of a slot: one day to a hundred years; other values are clamped.
-    /// Default: 90 days. If a slot runs again after its mark has expired, the effect is repeated.
+    /// Default: 90 days. An older slot that has no mark is refused with [`TransactionError::TooOld`]; see
+    /// [`SlotTransaction::keep_for`](crate::postgres::SlotTransaction::keep_for).
     #[must_use]
     pub fn keep_for(mut self, keep: Duration) -> Self {
         self.retention = keep::clamp(keep);
@@ -58,6 +60,7 @@ impl Database {
                 effect(&mut tx).await.map(|_| Committed::new(id.clone())).map_err(TransactionError::Work)
             }
             Ok(MarkOutcome::AlreadyMarked) => Ok(Committed::earlier(id.clone())),
+            Ok(MarkOutcome::TooOld) => Err(TransactionError::TooOld),
             Err(error) => Err(map_mark_error(error)),
         };
 
@@ -66,8 +69,8 @@ impl Database {
         if let Err(TransactionError::SlotBusy { by }) = &mut result {
             let query =
                 statement(AssertSqlSafe(holder_sql())).bind(id.schedule.as_str()).bind(id.slot.unix());
-            let lookup = guard.connection().fetch_one(query).await.and_then(|row| row.try_get(0));
-            if let Ok(holder) = lookup {
+            let rows = guard.read(query).await.unwrap_or_default();
+            if let Some(Ok(holder)) = rows.first().map(|row| row.try_get(0)) {
                 *by = holder;
             }
         }
@@ -78,7 +81,7 @@ impl Database {
     /// Marks the slot, and retries once with a new snapshot after a serialization failure.
     async fn mark(
         &self,
-        tx: &mut PgConnection,
+        tx: &mut PgTransaction<'_>,
         id: &SlotId,
         attempt: Option<&Attempt>,
     ) -> sqlx::Result<MarkOutcome> {
@@ -91,13 +94,13 @@ impl Database {
                 .bind(attempt.map(|attempt| attempt.place.as_str()))
                 .bind(attempt.map(|attempt| attempt.token))
         };
-        let mut result = tx.execute(insert()).await;
+        let mut result = insert().fetch_all(tx).await;
         if result.as_ref().err().and_then(code) == Some(SqlState::T_R_SERIALIZATION_FAILURE) {
             // The mark was committed after the snapshot. A new snapshot contains it.
             tx.execute(AssertSqlSafe(format!("ROLLBACK AND CHAIN; {SAVEPOINT}"))).await?;
-            result = tx.execute(insert()).await;
+            result = insert().fetch_all(tx).await;
         }
-        Ok(if result?.rows_affected() > 0 { MarkOutcome::Inserted } else { MarkOutcome::AlreadyMarked })
+        Ok(MarkOutcome::new(result?.first().map(|row| row.try_get(0)).transpose()?))
     }
 }
 

@@ -8,9 +8,9 @@ use super::{
     turns::in_time,
 };
 use crate::postgres::{
-    outage::PROBE_TIMEOUT,
+    outage::{PROBE_TIMEOUT, is_read_only},
     refused::Report,
-    statements::{CHECK_WRITABLE, Isolation, Statements},
+    statements::{Isolation, Statements, check_writable},
     turns::{Loan, Turns},
 };
 use leasehold_core::{FencedError, resource::Request};
@@ -92,7 +92,10 @@ impl Opened {
         match self.turns.take(begin).await? {
             Ok(tx) => Ok(Transaction { guard: TransactionGuard::new(tx), request, _loan: self.turns.lend() }),
             Err(error) => {
-                if code(&error).is_some_and(|state| state.code().starts_with(INVALID_STATE_CLASS)) {
+                let is_unusable = |state: SqlState| {
+                    state.code().starts_with(INVALID_STATE_CLASS) || is_read_only(Some(&state))
+                };
+                if code(&error).is_some_and(is_unusable) {
                     Box::pin(self.close_unusable_sessions()).await;
                 }
                 Err(step_failed(error))
@@ -107,7 +110,7 @@ impl Opened {
             let Ok(Ok(guard)) = in_time(&self.pool, ConnectionGuard::acquire(&self.pool)).await else {
                 return;
             };
-            let _ = step::run_on(guard, CHECK_WRITABLE.to_owned(), PROBE_TIMEOUT).await;
+            let _ = step::run_on(guard, check_writable(), PROBE_TIMEOUT).await;
         }
     }
 }
@@ -154,6 +157,15 @@ impl Transaction {
     pub async fn rollback(self) -> Result<(), FencedError> {
         roll_back(self.guard).await
     }
+
+    /// Returns sqlx's transaction, and panics if sqlx has rolled that back.
+    pub(super) fn inner(&mut self) -> &mut PgTransaction<'static> {
+        assert!(
+            self.is_in_transaction(),
+            "a nested `begin` has failed or was dropped, so sqlx has rolled this transaction back; begin a new one"
+        );
+        self.guard.get_mut()
+    }
 }
 
 async fn commit(mut guard: TransactionGuard) -> Result<(), FencedError> {
@@ -185,11 +197,7 @@ impl Deref for Transaction {
 
 impl DerefMut for Transaction {
     fn deref_mut(&mut self) -> &mut PgConnection {
-        assert!(
-            self.is_in_transaction(),
-            "a nested `begin` has failed or was dropped, so sqlx has rolled this transaction back; begin a new one"
-        );
-        self.guard.get_mut()
+        self.inner()
     }
 }
 

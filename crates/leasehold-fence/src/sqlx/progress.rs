@@ -3,7 +3,7 @@
 use super::{
     Database, Opened, Transaction,
     error::{code, describe_error, step_failed},
-    statement,
+    statement::{Statement, statement},
     transaction::ConnectionGuard,
     turns::in_time,
 };
@@ -12,7 +12,7 @@ use leasehold_core::{
     FencedError,
     feed::destination::{Destination, Key, Row, UNDECIDED},
 };
-use sqlx::{AssertSqlSafe, Executor, PgConnection, Row as _};
+use sqlx::{AssertSqlSafe, Executor, Row as _, postgres::PgRow};
 
 impl Destination for Database {
     type Transaction = Transaction;
@@ -22,7 +22,8 @@ impl Destination for Database {
     }
 
     async fn load(&self, tx: &mut Transaction, key: &Key) -> Result<Row, FencedError> {
-        let row = self.query_row(tx, progress::load(&self.schema), key).await?;
+        let row =
+            self.decode_row(query_row(progress::load(&self.schema), key).fetch_all(tx.inner()).await)?;
         Ok(row.unwrap_or_else(|| Row::at(UNDECIDED)))
     }
 
@@ -39,21 +40,19 @@ impl Destination for Database {
     async fn peek(&self, key: &Key) -> Result<Option<Row>, FencedError> {
         let guard = self.turns.take(|| in_time(&self.pool, ConnectionGuard::acquire(&self.pool))).await?;
         let mut guard = guard.map_err(step_failed)?;
-        let row = self.query_row(guard.connection(), progress::peek(&self.schema), key).await?;
+        let row = self.decode_row(guard.read(query_row(progress::peek(&self.schema), key)).await)?;
         guard.return_to_pool();
         Ok(row)
     }
 }
 
+fn query_row(sql: String, key: &Key) -> Statement {
+    statement(AssertSqlSafe(sql)).bind(&key.consumer).bind(&key.source)
+}
+
 impl Database {
-    async fn query_row(
-        &self,
-        connection: &mut PgConnection,
-        sql: String,
-        key: &Key,
-    ) -> Result<Option<Row>, FencedError> {
-        let query = statement(AssertSqlSafe(sql)).bind(&key.consumer).bind(&key.source);
-        let rows = connection.fetch_all(query).await.map_err(|error| self.progress_failure(&error))?;
+    fn decode_row(&self, rows: sqlx::Result<Vec<PgRow>>) -> Result<Option<Row>, FencedError> {
+        let rows = rows.map_err(|error| self.progress_failure(&error))?;
         rows.first()
             .map(|row| Row::decode(|index| row.try_get(index)))
             .transpose()

@@ -3,23 +3,21 @@
 //! Each transaction begins with a savepoint. If that is gone at the end, the user's work has sent `COMMIT` or
 //! `ROLLBACK` itself.
 
-use super::error::{TransactionError, code, is_refusal};
+use super::{
+    error::{TransactionError, code, is_refusal},
+    statement::Statement,
+};
 use crate::postgres::outage::MAX_STATEMENT_WAIT;
 use leasehold_postgres_locks::work::{RELEASE, ROLLBACK_TO, SAVEPOINT, is_gone};
 use sqlx::{
-    AssertSqlSafe, Connection, Executor, PgConnection, PgPool, PgTransaction, Postgres, SqlSafeStr,
-    pool::PoolConnection, postgres::PgArguments, query::Query,
+    AssertSqlSafe, Connection, Executor, PgConnection, PgPool, PgTransaction, Postgres, pool::PoolConnection,
+    postgres::PgRow,
 };
 use tokio::{runtime::Handle, time::timeout};
 use tokio_postgres::error::SqlState;
 
 /// The statement that begins a `READ COMMITTED` transaction, for [`ConnectionGuard::begin`].
 pub(super) const READ_COMMITTED: &str = "BEGIN ISOLATION LEVEL READ COMMITTED";
-
-/// Builds an unnamed statement, because a pooler may give the next transaction another session.
-pub(super) fn statement(sql: impl SqlSafeStr) -> Query<'static, Postgres, PgArguments> {
-    sqlx::query(sql).persistent(false)
-}
 
 /// A connection that is closed on drop, unless [`Self::return_to_pool`] is called. sqlx does not roll back a
 /// `BEGIN` whose future was dropped, so the pool's next user would write in a transaction that nobody
@@ -47,9 +45,17 @@ impl ConnectionGuard {
         self.connection.as_mut().expect("the guard has its connection until it is consumed")
     }
 
-    /// Begins a transaction with the statement `begin`, and sets the savepoint.
-    pub(super) async fn begin(&mut self, begin: &'static str) -> sqlx::Result<PgTransaction<'_>> {
+    /// Begins a transaction with the statements `begin`, and sets the savepoint.
+    pub(super) async fn begin(&mut self, begin: &str) -> sqlx::Result<PgTransaction<'_>> {
         self.connection().begin_with(AssertSqlSafe(format!("{begin}; {SAVEPOINT}"))).await
+    }
+
+    /// Runs a query in a transaction of its own.
+    pub(super) async fn read(&mut self, query: Statement) -> sqlx::Result<Vec<PgRow>> {
+        let mut tx = self.connection().begin_with(READ_COMMITTED).await?;
+        let rows = query.fetch_all(&mut tx).await;
+        let rollback = tx.rollback().await;
+        rows.and_then(|rows| rollback.map(|()| rows))
     }
 
     /// Returns the connection to the pool. Call this only after the transaction has ended.

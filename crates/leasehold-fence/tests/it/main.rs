@@ -64,3 +64,11 @@ mod transfers;
 fn fence(number: u64) -> leasehold_core::Fence {
     leasehold_core::Fence::new(number).unwrap()
 }
+
+/// Returns a slot of an hour ago, plus `seconds`. A fixed date would become too old for its mark.
+#[cfg(any(feature = "postgres", feature = "sqlite"))]
+fn recent_slot(seconds: i64) -> leasehold_core::schedule::Slot {
+    use leasehold_core::{SystemWallClock, WallClock, schedule::Slot};
+    static START: std::sync::LazyLock<Slot> = std::sync::LazyLock::new(|| Slot::at(SystemWallClock.time()));
+    START.plus(seconds - 3_600)
+}

@@ -21,9 +21,11 @@ macro_rules! on_each_client {
 }
 
 mod contract;
+mod crashes;
 #[cfg(feature = "redis")]
 mod feed;
 mod fenced;
+mod isolation;
 mod once;
 mod opened;
 mod outcomes;

@@ -38,6 +38,10 @@ pub enum OnceError<E> {
         /// The session of the other run: its process, user, application and state.
         by: String,
     },
+    /// The slot has no mark, and is older than marks are kept, so it may have taken effect already. Nothing was
+    /// written.
+    #[error("{}", crate::keep::TOO_OLD)]
+    TooOld,
 }
 
 /// Returns the advice to append to the message of a failed commit.

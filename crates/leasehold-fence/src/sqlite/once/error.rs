@@ -30,6 +30,10 @@ pub enum OnceError<E> {
     /// effect ran without the mark. It contains the effect's error, if there was one.
     #[error("{ENDED_MESSAGE}, so it is unknown what was written")]
     Ended(Option<E>),
+    /// The slot has no mark, and is older than marks are kept, so it may have taken effect already. Nothing was
+    /// written.
+    #[error("{}", crate::keep::TOO_OLD)]
+    TooOld,
 }
 
 fn describe_outcome(commit_error: &Error) -> &'static str {
@@ -47,7 +51,7 @@ impl<E> OnceError<E> {
         match self {
             Self::Commit(error) => work::is_unknown(error),
             Self::Ended(_) => true,
-            Self::Effect(_) | Self::Busy(_) | Self::Sqlite(_) => false,
+            Self::Effect(_) | Self::Busy(_) | Self::Sqlite(_) | Self::TooOld => false,
         }
     }
 

@@ -191,8 +191,6 @@ async fn a_writer_that_pauses_holds_up_the_next_holder_no_longer_than_its_lease_
 async fn work_that_began_before_its_fence_was_refused_changes_nothing_and_is_ended(server: &PostgresServer) {
     let (mut old, mut new) = (client(&server.url()).await, client(&server.url()).await);
     let mark = Mark::new("invoices", "of no other test").unwrap();
-    // Such a snapshot would be from before the new holder's commit.
-    old.batch_execute("SET default_transaction_isolation = 'serializable'").await.unwrap();
     for (lower, endless) in [(7, false), (8, true)] {
         let term = term(&mark, fence(lower), Duration::from_secs(60));
         postgres::write(&mut old, &mark, term.grant(), async |_| ok(())).await.unwrap();

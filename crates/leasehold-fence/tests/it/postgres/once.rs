@@ -15,17 +15,19 @@ use std::{convert::Infallible, future::pending, time::Duration};
 use tokio::sync::{Barrier, Notify, oneshot};
 use tokio_postgres::{Client, Error, IsolationLevel, Transaction};
 
+const DAY: i64 = 86_400;
+
 pub(super) const BLOCKED: &str = "SELECT count(*) FROM pg_stat_activity WHERE wait_event_type = 'Lock'";
 pub(super) const INVOICES: &str = "SELECT count(*) FROM invoice";
 pub(super) const LEVELS: [IsolationLevel; 3] =
     [IsolationLevel::ReadCommitted, IsolationLevel::RepeatableRead, IsolationLevel::Serializable];
 
-pub(super) fn id(schedule: &str, slot: &str) -> SlotId {
-    SlotId { schedule: schedule.try_into().expect("a name"), slot: slot.parse().expect("a slot") }
+pub(super) fn id(schedule: &str, seconds: i64) -> SlotId {
+    SlotId { schedule: schedule.try_into().expect("a name"), slot: crate::recent_slot(seconds) }
 }
 
-pub(super) fn march() -> SlotId {
-    id("invoices", "2026-03-01T02:00:00Z")
+pub(super) fn first_slot() -> SlotId {
+    id("invoices", 0)
 }
 
 /// Empties a shared server, and gives it the marks and a table of invoices.
@@ -59,6 +61,7 @@ async fn every_case_holds() {
         a_transaction_that_idles_is_ended_by_the_server_unless_the_session_has_its_own_limit(ready(&server)),
         exactly_once_works_behind_a_pooler_in_transaction_mode(ready(&server)),
         marks_are_removed_when_they_have_expired_and_no_sooner(ready(&server)),
+        a_slot_whose_mark_may_have_expired_is_refused(ready(&server)),
         a_database_without_the_marks_or_a_role_without_the_rights_is_told_what_to_do(ready(&server)),
         what_the_server_cannot_keep_is_refused_before_the_effect(ready(&server)),
         no_search_path_leads_it_astray(ready(&server)),
@@ -67,22 +70,23 @@ async fn every_case_holds() {
 
 async fn a_slot_has_its_effect_once_and_whoever_repeats_it_is_told(server: &PostgresServer) {
     let mut client = client(&server.url()).await;
-    let slots =
-        [march(), id("invoices", "2026-04-01T02:00:00Z"), id("it's \\ a 'name", "1969-12-31T23:59:59Z")];
+    let slots = [first_slot(), id("invoices", 1), id("it's \\ a 'name", 7)];
     for (made, slot) in slots.iter().enumerate() {
         assert!(run(&mut client, slot).await);
         assert!(!run(&mut client, slot).await);
         assert_eq!(server.sql(INVOICES), (made + 1).to_string());
     }
     assert_eq!(
-        server.sql("SELECT slot AT TIME ZONE 'UTC' FROM leasehold.slot_mark WHERE schedule LIKE 'it%'"),
-        "1969-12-31 23:59:59"
+        server.sql(
+            "SELECT extract(epoch FROM slot)::bigint FROM leasehold.slot_mark WHERE schedule LIKE 'it%'"
+        ),
+        slots[2].slot.unix().to_string()
     );
 }
 
 async fn an_effect_that_failed_leaves_no_mark(server: &PostgresServer) {
     let mut client = client(&server.url()).await;
-    let failed = exactly_once(&mut client, &march(), async |tx| {
+    let failed = exactly_once(&mut client, &first_slot(), async |tx| {
         bill(tx).await?;
         tx.execute("INSERT INTO invoice VALUES (1), (1)", &[]).await
     })
@@ -90,7 +94,7 @@ async fn an_effect_that_failed_leaves_no_mark(server: &PostgresServer) {
     .unwrap_err();
     assert!(matches!(failed, OnceError::Effect(_)), "{failed}");
 
-    let overlooked = exactly_once(&mut client, &march(), async |tx| {
+    let overlooked = exactly_once(&mut client, &first_slot(), async |tx| {
         let _ = tx.execute("INSERT INTO invoice VALUES (1), (1)", &[]).await;
         Ok::<_, Infallible>(())
     })
@@ -99,7 +103,7 @@ async fn an_effect_that_failed_leaves_no_mark(server: &PostgresServer) {
     assert!(matches!(overlooked, OnceError::Commit(CommitError::Aborted)), "{overlooked}");
 
     assert_eq!(server.sql(INVOICES), "0");
-    assert!(run(&mut client, &march()).await);
+    assert!(run(&mut client, &first_slot()).await);
 }
 
 /// A paused holder wakes beside its successor.
@@ -110,7 +114,7 @@ async fn of_two_runs_at_once_the_later_one_waits_and_does_what_the_earlier_one_d
     for level in LEVELS {
         for first_commits in [true, false] {
             server.sql("TRUNCATE invoice, leasehold.slot_mark");
-            let (slot, begun) = (march(), Notify::new());
+            let (slot, begun) = (first_slot(), Notify::new());
             let first = SlotTransaction::new(&slot).isolation_level(level).run(&mut one, async |tx| {
                 bill(tx).await.unwrap();
                 begun.notify_one();
@@ -138,9 +142,9 @@ async fn runs_of_different_slots_do_not_wait_for_each_other(server: &PostgresSer
     for level in LEVELS {
         server.sql("TRUNCATE invoice");
         let all_begun = Barrier::new(8);
-        let backfill = async |year| {
+        let backfill = async |number| {
             let mut client = client(&server.url()).await;
-            let id = id(&format!("{level:?}"), &format!("{year}-01-01T00:00:00Z"));
+            let id = id(&format!("{level:?}"), number);
             let run = SlotTransaction::new(&id).isolation_level(level).run(&mut client, async |tx| {
                 all_begun.wait().await;
                 bill(tx).await
@@ -156,13 +160,13 @@ async fn runs_of_different_slots_do_not_wait_for_each_other(server: &PostgresSer
 async fn a_commit_whose_answer_was_lost_is_settled_by_the_next_run(server: &PostgresServer) {
     let proxy = Proxy::framed(server.addr(), framing()).await.unwrap();
     let mut other = client(&server.url()).await;
-    for (slot, arrives) in [("2026-03-01T02:00:00Z", true), ("2026-04-01T02:00:00Z", false)] {
+    for (slot, arrives) in [(0, true), (1, false)] {
         let id = id("invoices", slot);
         let mut client = client(&server.url_at(proxy.addr())).await;
         let lost = exactly_once(&mut client, &id, async |tx| {
             bill(tx).await?;
             if arrives {
-                proxy.lose_reply_to(1, "COMMIT");
+                proxy.lose_reply_to(1, "COMMIT\0");
             } else {
                 proxy.hold(Direction::Up);
                 proxy.reset();
@@ -189,10 +193,10 @@ async fn a_commit_that_is_still_on_its_way_is_waited_for(server: &PostgresServer
         CREATE CONSTRAINT TRIGGER wait AFTER INSERT ON invoice INITIALLY DEFERRED FOR EACH ROW EXECUTE FUNCTION wait();
         SELECT pg_advisory_lock(1)";
     holder.batch_execute(hold_up).await.unwrap();
-    proxy.cut_after(1, "COMMIT");
-    let lost = within(exactly_once(&mut cut, &march(), bill)).await.unwrap_err();
+    proxy.cut_after(1, "COMMIT\0");
+    let lost = within(exactly_once(&mut cut, &first_slot(), bill)).await.unwrap_err();
     assert!(matches!(lost, OnceError::Commit(CommitError::Unknown(_))), "{lost}");
-    let again = tokio::spawn(async move { run(&mut other, &march()).await });
+    let again = tokio::spawn(async move { run(&mut other, &first_slot()).await });
     server.until(BLOCKED, "2").await;
     drop(holder);
     assert!(!within(again).await.unwrap());
@@ -222,20 +226,20 @@ async fn a_run_that_is_killed_or_paused_in_the_middle_does_not_keep_out_the_next
         run
     };
     // As by SIGKILL: the connection ends, and nothing else is said.
-    let killed = stuck(march(), "0").await;
+    let killed = stuck(first_slot(), "0").await;
     proxy.reset();
-    assert!(run(&mut other, &march()).await);
+    assert!(run(&mut other, &first_slot()).await);
     killed.abort();
     // As by SIGSTOP: the connection stays.
-    let april = id("invoices", "2026-04-01T02:00:00Z");
-    let paused = stuck(april.clone(), "100ms").await;
-    assert!(run(&mut other, &april).await);
+    let second = id("invoices", 1);
+    let paused = stuck(second.clone(), "100ms").await;
+    assert!(run(&mut other, &second).await);
     paused.abort();
     // Dropped, as by the loss of the lease: the client can be used again.
-    let may = id("invoices", "2026-05-01T02:00:00Z");
+    let third = id("invoices", 2);
     let mut client = client(&server.url()).await;
     let (begun, beginning) = oneshot::channel();
-    let dropped = exactly_once(&mut client, &may, async |tx| {
+    let dropped = exactly_once(&mut client, &third, async |tx| {
         bill(tx).await?;
         begun.send(()).unwrap();
         pending::<Result<(), Error>>().await
@@ -244,7 +248,7 @@ async fn a_run_that_is_killed_or_paused_in_the_middle_does_not_keep_out_the_next
         _ = dropped => panic!("it is pending"),
         begun = within(beginning) => begun.unwrap(),
     }
-    assert!(run(&mut client, &may).await);
+    assert!(run(&mut client, &third).await);
     assert_eq!(server.sql(INVOICES), "3");
 }
 
@@ -253,9 +257,7 @@ async fn a_transaction_that_idles_is_ended_by_the_server_unless_the_session_has_
 ) {
     let mut client = client(&server.url()).await;
     let limit = "SHOW idle_in_transaction_session_timeout";
-    for (slot, own, within_it) in
-        [("2026-03-01T00:00:00Z", "0", "5min"), ("2026-04-01T00:00:00Z", "70s", "70s")]
-    {
+    for (slot, own, within_it) in [(0, "0", "5min"), (1, "70s", "70s")] {
         client.batch_execute(&format!("SET idle_in_transaction_session_timeout = '{own}'")).await.unwrap();
         let mut seen = String::new();
         let done = exactly_once(&mut client, &id("limits", slot), async |tx| {
@@ -274,8 +276,8 @@ async fn exactly_once_works_behind_a_pooler_in_transaction_mode(server: &Postgre
     let pooler = pooler.in_front_of(server).await.unwrap();
     let replica = async |_| {
         let (mut client, mut new) = (client(&pooler.url()).await, 0);
-        for day in 10..20 {
-            new += u32::from(run(&mut client, &id("daily", &format!("2026-03-{day}T00:00:00Z"))).await);
+        for number in 10..20 {
+            new += u32::from(run(&mut client, &id("daily", number)).await);
         }
         new
     };
@@ -285,24 +287,48 @@ async fn exactly_once_works_behind_a_pooler_in_transaction_mode(server: &Postgre
 
 async fn marks_are_removed_when_they_have_expired_and_no_sooner(server: &PostgresServer) {
     let mut client = client(&server.url()).await;
-    let april = id("invoices", "2026-04-01T02:00:00Z");
-    let kept = SlotTransaction::new(&april).keep_for(Duration::ZERO);
+    let second = id("invoices", 1);
+    let kept = SlotTransaction::new(&second).keep_for(Duration::ZERO);
     assert!(kept.run(&mut client, bill).await.unwrap().is_new());
-    assert!(run(&mut client, &march()).await);
+    assert!(run(&mut client, &first_slot()).await);
     let left =
         "SELECT string_agg((expires_at - marked_at)::text, ', ' ORDER BY slot) FROM leasehold.slot_mark";
     assert_eq!(server.sql(left), "90 days, 1 day");
     // A role that may remove none leaves it to others.
     server
-        .sql("UPDATE leasehold.slot_mark SET expires_at = now() - interval '1 s' WHERE slot < '2026-04-01'");
+        .sql("UPDATE leasehold.slot_mark SET expires_at = now() - interval '1 s' WHERE slot = (SELECT min(slot) FROM leasehold.slot_mark)");
     server.sql("CREATE ROLE app LOGIN; GRANT ALL ON invoice, invoice_id_seq TO app; GRANT USAGE ON SCHEMA leasehold TO app; \
                 GRANT INSERT ON leasehold.slot_mark TO app");
     let mut app =
         crate::postgres::support::client(&format!("postgres://app@{}/postgres", server.addr())).await;
-    assert!(!run(&mut app, &april).await);
-    assert!(!run(&mut app, &march()).await);
-    assert!(!run(&mut client, &april).await);
+    assert!(!run(&mut app, &second).await);
+    assert!(!run(&mut app, &first_slot()).await);
+    assert!(!run(&mut client, &second).await);
     assert_eq!(server.sql(left), "1 day");
+}
+
+async fn a_slot_whose_mark_may_have_expired_is_refused(server: &PostgresServer) {
+    let mut client = client(&server.url()).await;
+    let old = id("invoices", -91 * DAY);
+    let kept = SlotTransaction::new(&old).keep_for(Duration::from_hours(92 * 24));
+    assert!(kept.run(&mut client, bill).await.unwrap().is_new());
+    assert!(!run(&mut client, &old).await, "its mark is still there");
+
+    server.sql("UPDATE leasehold.slot_mark SET expires_at = now() - interval '1 s'");
+    let refused = exactly_once(&mut client, &old, bill).await.unwrap_err();
+    assert!(refused.to_string().contains("keep_for") && !refused.is_unknown(), "{refused}");
+    #[cfg(feature = "sqlx")]
+    {
+        let db = crate::postgres::support::database(&server.url());
+        let refused = db.exactly_once(&old, async |_| Ok::<_, Infallible>(())).await.unwrap_err();
+        assert!(refused.to_string().contains("keep_for") && !refused.is_unknown(), "{refused}");
+    }
+    assert_eq!(server.sql(INVOICES), "1");
+    assert_eq!(server.sql("SELECT count(*) FROM leasehold.slot_mark"), "0");
+
+    // The mark of a slot that has run early lasts for as long as that slot is accepted.
+    assert!(run(&mut client, &id("invoices", 10 * DAY)).await);
+    assert_eq!(server.sql("SELECT expires_at - slot FROM leasehold.slot_mark"), "90 days");
 }
 
 async fn a_database_without_the_marks_or_a_role_without_the_rights_is_told_what_to_do(
@@ -314,15 +340,15 @@ async fn a_database_without_the_marks_or_a_role_without_the_rights_is_told_what_
     let grants = grants_sql(&schema, "my-app");
     for statement in ["SELECT 1", grants.lines().next().unwrap()] {
         server.sql(statement);
-        let refused = exactly_once(&mut app, &march(), bill).await.unwrap_err();
+        let refused = exactly_once(&mut app, &first_slot(), bill).await.unwrap_err();
         assert!(refused.to_string().contains("permission denied"), "{refused}");
         assert!(refused.to_string().contains("--print-sql --role"), "{refused}");
     }
     server.sql(&grants);
-    assert!(run(&mut app, &march()).await);
+    assert!(run(&mut app, &first_slot()).await);
 
     server.sql("DROP SCHEMA leasehold CASCADE");
-    let refused = exactly_once(&mut client(&server.url()).await, &march(), bill).await.unwrap_err();
+    let refused = exactly_once(&mut client(&server.url()).await, &first_slot(), bill).await.unwrap_err();
     assert!(matches!(refused, OnceError::NoMarks(_)), "{refused}");
     assert!(refused.to_string().contains("doctor --migrate"), "{refused}");
 }
@@ -330,11 +356,11 @@ async fn a_database_without_the_marks_or_a_role_without_the_rights_is_told_what_
 async fn what_the_server_cannot_keep_is_refused_before_the_effect(server: &PostgresServer) {
     let mut client = client(&server.url()).await;
     let never = async |_: &Transaction<'_>| -> Result<(), Infallible> { panic!("no mark, no effect") };
-    let before_time = SlotId { slot: Slot::from_unix(i64::MIN), ..march() };
+    let before_time = SlotId { slot: Slot::from_unix(i64::MIN), ..first_slot() };
     let refused = exactly_once(&mut client, &before_time, never).await.unwrap_err();
     assert!(refused.to_string().contains("timestamp out of range"), "{refused}");
     client.batch_execute("SET default_transaction_read_only = on").await.unwrap();
-    let refused = exactly_once(&mut client, &march(), never).await.unwrap_err();
+    let refused = exactly_once(&mut client, &first_slot(), never).await.unwrap_err();
     assert!(refused.to_string().contains("read-only transaction"), "{refused}");
     assert!(refused.to_string().contains("nothing was written"), "{refused}");
 }
@@ -354,8 +380,8 @@ async fn no_search_path_leads_it_astray(server: &PostgresServer) {
     let marks = leasehold_fence::postgres::marks_sql(&Identifier::new("leasehold").unwrap());
     server.sql(&format!("CREATE SCHEMA leasehold; {marks}"));
     let mut client = client(&server.url()).await;
-    assert!(run(&mut client, &march()).await);
-    assert!(!run(&mut client, &march()).await);
+    assert!(run(&mut client, &first_slot()).await);
+    assert!(!run(&mut client, &first_slot()).await);
     let sound = "SELECT pg_catalog.count(*) FROM leasehold.slot_mark WHERE expires_at OPERATOR(pg_catalog.>) pg_catalog.now()";
     assert_eq!(server.sql(sound), "1");
 }

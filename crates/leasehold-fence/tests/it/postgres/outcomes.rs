@@ -2,7 +2,7 @@
 
 use crate::postgres::{
     fenced::{fence, invoices},
-    once::{INVOICES, march},
+    once::{INVOICES, first_slot},
     support::{client, server, url_of, with_roles},
 };
 use leasehold_fence::postgres::{self, exactly_once};
@@ -21,7 +21,7 @@ async fn assert_all_fail(
     wanted: (bool, &str),
     last: impl Fn(),
 ) {
-    let (mark, slot) = (invoices(), march());
+    let (mark, slot) = (invoices(), first_slot());
     let check = |verb: &str, is_unknown: bool, text: String| {
         let case = format!("{verb}, {statements:?}, {is_honest}: {text}");
         assert_eq!((is_unknown, &*server.sql(INVOICES)), wanted, "{case}");
@@ -102,7 +102,7 @@ async fn only_an_error_of_the_server_refuses_a_commit(server: &PostgresServer) {
         let error =
             [b"E", &u32::try_from(fields.len() + 5).unwrap().to_be_bytes()[..], fields.as_bytes(), b"\0"]
                 .concat();
-        let fail_commit = || pooler.replace_reply_to(1, "COMMIT", &error);
+        let fail_commit = || pooler.replace_reply_to(1, "COMMIT\0", &error);
         assert_all_fail(server, &url, &[BILL], true, (true, "1"), &fail_commit).await;
         let mut own = client(&url).await;
         let tx = own.transaction().await.unwrap();

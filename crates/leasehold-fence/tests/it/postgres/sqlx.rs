@@ -2,10 +2,11 @@
 
 mod contract;
 mod once;
+mod pooled;
 
 use super::{
     fenced::{fence, invoices},
-    once::{BLOCKED, INVOICES, march, ready},
+    once::{BLOCKED, INVOICES, first_slot, ready},
     support::{client, database, server, within},
 };
 use leasehold_fence::{
@@ -36,6 +37,7 @@ async fn every_case_holds() {
         a_writer_may_idle_for_as_long_as_it_is_trusted_or_for_its_own_lower_limit(ready(&server)),
         a_write_that_is_dropped_at_any_await_leaves_no_transaction_in_the_pool(ready(&server)),
         a_lock_excludes_the_other_client_and_its_work_sees_what_that_committed(ready(&server)),
+        a_lock_does_not_lower_the_isolation_level(ready(&server)),
         a_cancelled_wait_ends_at_the_server_and_frees_its_room_in_the_pool(ready(&server)),
         once::a_run_waits_for_that_of_the_other_client_and_does_what_that_did_not(ready(&server)),
         once::only_a_commit_leaves_a_mark_even_if_its_answer_is_lost_and_marks_expire(ready(&server)),
@@ -48,7 +50,7 @@ async fn all_replicas_may_install_at_once_and_later_ones_need_no_rights_for_it(s
     server.sql("CREATE ROLE app LOGIN; GRANT ALL ON invoice, invoice_id_seq TO app");
     let schema = "marks".try_into().unwrap();
     let app = database(&format!("postgres://app@{}/postgres", server.addr())).in_schema(&schema);
-    assert!(matches!(app.exactly_once(&march(), bill).await, Err(TransactionError::NoMarks(_))));
+    assert!(matches!(app.exactly_once(&first_slot(), bill).await, Err(TransactionError::NoMarks(_))));
     assert_eq!(sql_state(&app.write(&invoices(), fence(1), bill).await.unwrap_err()), Some("3F000"));
     assert_eq!(sql_state(&app.install().await.unwrap_err()), Some("42501"));
 
@@ -60,7 +62,7 @@ async fn all_replicas_may_install_at_once_and_later_ones_need_no_rights_for_it(s
         app.install().await.unwrap();
         app.write(&invoices(), fence(1), async |tx| bill(tx).await).await.unwrap();
         app.exclusive("key", async |tx| sqlx::query("SELECT $1").bind(1).execute(tx).await).await.unwrap();
-        assert!(app.exactly_once(&march(), async |tx| bill(tx).await).await.unwrap().is_new());
+        assert!(app.exactly_once(&first_slot(), async |tx| bill(tx).await).await.unwrap().is_new());
     });
     service.await.unwrap();
     assert_eq!(server.sql(INVOICES), "2");
@@ -90,7 +92,7 @@ async fn a_write_says_whether_it_was_committed(server: &PostgresServer) {
         assert!(matches!(failed, FencedError::Failed(_)) && failed.to_string().contains(says), "{failed}");
     }
     let lost = db.write(&mark, fence(8), async |tx| {
-        proxy.lose_reply_to(1, "COMMIT");
+        proxy.lose_reply_to(1, "COMMIT\0");
         bill(tx).await
     });
     assert!(matches!(within(lost).await, Err(FencedError::Unknown(_))));
@@ -119,7 +121,7 @@ async fn a_write_that_is_dropped_at_any_await_leaves_no_transaction_in_the_pool(
 }
 
 async fn a_lock_excludes_the_other_client_and_its_work_sees_what_that_committed(server: &PostgresServer) {
-    let db = database(&format!("{}?options[default_transaction_isolation]=serializable", server.url()));
+    let db = database(&server.url());
     let mut other = client(&server.url()).await;
     let held = other.transaction().await.unwrap();
     TransactionLock::shared("run").lock(&held).await.unwrap();
@@ -136,6 +138,16 @@ async fn a_lock_excludes_the_other_client_and_its_work_sees_what_that_committed(
     let (seen, ()) = tokio::join!(db.exclusive("run", async |tx| tx.fetch_one(INVOICES).await), end);
     assert_eq!(seen.unwrap().get::<i64, _>(0), 2);
     assert_eq!(server.sql("SELECT count(*) FROM pg_locks WHERE locktype = 'advisory'"), "0");
+}
+
+async fn a_lock_does_not_lower_the_isolation_level(server: &PostgresServer) {
+    let db = database(&format!("{}?options[default_transaction_isolation]=serializable", server.url()));
+    for lock in [TransactionLock::exclusive("run"), TransactionLock::shared("run")] {
+        let refused = db.locked(&lock, bill).await.unwrap_err();
+        assert!(refused.to_string().contains(".read_committed()") && !refused.is_unknown(), "{refused}");
+        db.locked(&lock.read_committed(), bill).await.unwrap();
+    }
+    assert_eq!(server.sql(INVOICES), "2");
 }
 
 async fn a_cancelled_wait_ends_at_the_server_and_frees_its_room_in_the_pool(server: &PostgresServer) {

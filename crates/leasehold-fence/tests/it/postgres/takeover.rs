@@ -2,7 +2,7 @@
 
 use crate::postgres::{
     fenced::{fence, invoices},
-    once::{BLOCKED, INVOICES, march},
+    once::{BLOCKED, INVOICES, first_slot},
     support::{ADAPTERS, Adapter, client, impatient, server, url_of, with_roles, within},
 };
 use futures_util::future::join_all;
@@ -196,7 +196,7 @@ async fn a_locked_fence_column_names_its_session(server: &PostgresServer) {
 }
 
 async fn a_run_that_stays_in_its_slot_is_named(server: &PostgresServer) {
-    let (url, slot) = (url_of(server, "app"), march());
+    let (url, slot) = (url_of(server, "app"), first_slot());
     let mut first = client(&url).await;
     let session =
         format!("session {} (user app, application 'billing', state idle in", backend(&first).await.unwrap());

@@ -15,8 +15,8 @@ use std::{
 };
 use tempfile::TempDir;
 
-fn march() -> SlotId {
-    SlotId { schedule: "it's a run".try_into().unwrap(), slot: "2026-03-01T02:00:00Z".parse().unwrap() }
+fn first_slot() -> SlotId {
+    SlotId { schedule: "it's a run".try_into().unwrap(), slot: crate::recent_slot(0) }
 }
 
 /// A file of somebody who knows nothing of slots.
@@ -39,18 +39,18 @@ fn number(db: &Connection, query: &str) -> u32 {
 fn a_slot_has_its_effect_once_and_whoever_repeats_it_is_told() {
     let (_dir, path) = file();
     let mut db = Connection::open(&path).unwrap();
-    let failed = exactly_once(&mut db, &march(), |tx| {
+    let failed = exactly_once(&mut db, &first_slot(), |tx| {
         bill(tx)?;
         tx.execute("INSERT INTO invoice VALUES (1)", [])
     });
     assert!(matches!(failed, Err(OnceError::Effect(_))), "{failed:?}");
     assert_eq!(number(&db, "SELECT count(*) FROM invoice"), 0);
 
-    assert!(exactly_once(&mut db, &march(), bill).unwrap().is_new());
+    assert!(exactly_once(&mut db, &first_slot(), bill).unwrap().is_new());
     let mut other = Connection::open(&path).unwrap();
-    let again = exactly_once(&mut other, &march(), bill).unwrap();
-    assert_eq!((again.is_new(), again.id()), (false, &march()));
-    let later = SlotId { slot: Slot::from_unix(march().slot.unix() + 1), ..march() };
+    let again = exactly_once(&mut other, &first_slot(), bill).unwrap();
+    assert_eq!((again.is_new(), again.id()), (false, &first_slot()));
+    let later = SlotId { slot: Slot::from_unix(first_slot().slot.unix() + 1), ..first_slot() };
     assert!(exactly_once(&mut other, &later, bill).unwrap().is_new());
     assert_eq!(number(&db, "SELECT count(*) FROM invoice"), 2);
 }
@@ -65,7 +65,7 @@ fn of_two_runs_at_once_the_later_one_waits_and_finds_the_mark() {
         thread::spawn(move || {
             let mut db = Connection::open(path).unwrap();
             db.busy_timeout(PATIENCE).unwrap();
-            let run = exactly_once(&mut db, &march(), |tx| {
+            let run = exactly_once(&mut db, &first_slot(), |tx| {
                 begun.send(()).unwrap();
                 blocking_eventually("the later run waits", || WAITS.load(Ordering::SeqCst));
                 bill(tx)
@@ -76,7 +76,7 @@ fn of_two_runs_at_once_the_later_one_waits_and_finds_the_mark() {
     beginning.recv().unwrap();
     let mut db = Connection::open(&path).unwrap();
     db.busy_timeout(Duration::ZERO).unwrap();
-    let busy = exactly_once(&mut db, &march(), bill).unwrap_err();
+    let busy = exactly_once(&mut db, &first_slot(), bill).unwrap_err();
     assert!(matches!(busy, OnceError::Busy(_)), "{busy}");
     assert!(busy.to_string().contains("busy_timeout"), "{busy}");
 
@@ -86,7 +86,7 @@ fn of_two_runs_at_once_the_later_one_waits_and_finds_the_mark() {
         true
     }))
     .unwrap();
-    assert!(!exactly_once(&mut db, &march(), bill).unwrap().is_new());
+    assert!(!exactly_once(&mut db, &first_slot(), bill).unwrap().is_new());
     assert!(first.join().unwrap());
     assert_eq!(number(&db, "SELECT count(*) FROM invoice"), 1);
 }
@@ -95,18 +95,41 @@ fn of_two_runs_at_once_the_later_one_waits_and_finds_the_mark() {
 fn marks_are_removed_when_they_have_expired_and_no_sooner() {
     let (_dir, path) = file();
     let mut db = Connection::open(&path).unwrap();
-    let later = SlotId { slot: Slot::from_unix(march().slot.unix() + 1), ..march() };
-    assert!(exactly_once(&mut db, &march(), bill).unwrap().is_new());
+    let later = SlotId { slot: Slot::from_unix(first_slot().slot.unix() + 1), ..first_slot() };
+    assert!(exactly_once(&mut db, &first_slot(), bill).unwrap().is_new());
     assert!(SlotTransaction::new(&later).keep_for(Duration::ZERO).run(&mut db, bill).unwrap().is_new());
     let days = "SELECT CAST(sum(round(julianday(expires_at) - julianday(marked_at))) AS INTEGER) FROM leasehold_slot_mark";
     assert_eq!(number(&db, days), 90 + 1);
     db.execute(
-        "UPDATE leasehold_slot_mark SET expires_at = datetime('now', '-1 second') WHERE slot LIKE '%:00Z'",
-        [],
+        "UPDATE leasehold_slot_mark SET expires_at = datetime('now', '-1 second') WHERE slot = ?1",
+        [first_slot().slot.to_string()],
     )
     .unwrap();
     assert!(!exactly_once(&mut db, &later, bill).unwrap().is_new());
-    assert!(exactly_once(&mut db, &march(), bill).unwrap().is_new(), "its mark had expired");
+    assert!(exactly_once(&mut db, &first_slot(), bill).unwrap().is_new(), "its mark had expired");
+}
+
+#[test]
+fn a_slot_whose_mark_may_have_expired_is_refused() {
+    const DAY: i64 = 86_400;
+    let (_dir, path) = file();
+    let mut db = Connection::open(&path).unwrap();
+    let old = SlotId { slot: crate::recent_slot(-91 * DAY), ..first_slot() };
+    let kept = SlotTransaction::new(&old).keep_for(Duration::from_hours(92 * 24));
+    assert!(kept.run(&mut db, bill).unwrap().is_new());
+    assert!(!exactly_once(&mut db, &old, bill).unwrap().is_new(), "its mark is still there");
+
+    db.execute("UPDATE leasehold_slot_mark SET expires_at = datetime('now', '-1 second')", []).unwrap();
+    let refused = exactly_once(&mut db, &old, bill).unwrap_err();
+    assert!(refused.to_string().contains("keep_for") && !refused.is_unknown(), "{refused}");
+    assert_eq!(number(&db, "SELECT count(*) FROM invoice"), 1);
+
+    // The mark of a slot that has run early lasts for as long as that slot is accepted.
+    let early = SlotId { slot: crate::recent_slot(10 * DAY), ..first_slot() };
+    assert!(exactly_once(&mut db, &early, bill).unwrap().is_new());
+    let days =
+        "SELECT CAST(round(julianday(expires_at) - julianday(slot)) AS INTEGER) FROM leasehold_slot_mark";
+    assert_eq!(number(&db, days), 90);
 }
 
 #[test]
@@ -114,10 +137,10 @@ fn what_cannot_be_marked_has_no_effect() {
     let (_dir, path) = file();
     let never = |_: &Transaction<'_>| -> rusqlite::Result<()> { panic!("no mark, no effect") };
     let mut db = Connection::open_with_flags(&path, OpenFlags::SQLITE_OPEN_READ_ONLY).unwrap();
-    let refused = exactly_once(&mut db, &march(), never).unwrap_err();
+    let refused = exactly_once(&mut db, &first_slot(), never).unwrap_err();
     assert!(refused.to_string().contains("readonly database"), "{refused}");
     let mut db = Connection::open(&path).unwrap();
-    let before_time = SlotId { slot: Slot::from_unix(i64::MIN), ..march() };
+    let before_time = SlotId { slot: Slot::from_unix(i64::MIN), ..first_slot() };
     let refused = exactly_once(&mut db, &before_time, never).unwrap_err();
     assert!(refused.to_string().contains("CHECK constraint failed"), "{refused}");
     assert!(refused.to_string().contains("nothing was written"), "{refused}");
@@ -133,7 +156,7 @@ fn work_that_ends_its_transaction_is_told_and_the_next_one_is_rolled_back() {
         let mut db = Connection::open(&path).unwrap();
         let work =
             |tx: &Transaction<'_>| bill(tx).and_then(|_| tx.execute_batch(end)).and_then(|()| bill(tx));
-        let ended = exactly_once(&mut db, &march(), work).unwrap_err();
+        let ended = exactly_once(&mut db, &first_slot(), work).unwrap_err();
         assert!(matches!(ended, OnceError::Ended(_)) && ended.is_unknown(), "{end}: {ended}");
         let ended =
             leasehold_fence::sqlite::write(&mut db, &mark, leasehold_fence::Fence::FIRST, work).unwrap_err();

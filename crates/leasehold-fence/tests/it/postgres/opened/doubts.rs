@@ -153,7 +153,7 @@ async fn a_pool_of_one_settles_a_lost_answer_after_an_outage(stage: Stage<'_>) {
     let (_guard, ledger) = stage.open(&db).await;
     let tx = ledger.prepare(0).await.unwrap();
     stage.proxy.refuse();
-    stage.proxy.lose_reply_to(1, "COMMIT");
+    stage.proxy.lose_reply_to(1, "COMMIT\0");
     assert!(tx.commit().await.unwrap_err().is_unknown());
     tokio::join!(async { ledger.append(0).await.unwrap() }, async {
         eventually("several attempts", async || stage.proxy.connections() > 3).await;

@@ -1,16 +1,23 @@
-//! What a term has read after a doubt survives a failover to a synchronous standby.
+//! An opened database through a crash, a switchover, and a failover to a synchronous standby.
 
 use super::{
     clients::Db,
     stage::{RECORDS, acquire, create_table, url},
 };
-use crate::postgres::support::{Adapter, Endpoint, server, within};
+use crate::postgres::{
+    crashes::{after_crash, unflushed_server},
+    support::{Adapter, Endpoint, server, within},
+};
 use leasehold::Node;
 use leasehold_testkit::{postgres::Postgres, steps::eventually};
 
 const UNCONFIRMED: &str = "FROM pg_stat_activity WHERE wait_event = 'SyncRep' AND usename = 'app'";
 
-on_each_client!(a_commit_that_only_the_primary_has_is_never_read);
+on_each_client!(
+    a_commit_that_only_the_primary_has_is_never_read,
+    marks_and_commits_outlive_a_crash,
+    a_standby_is_waited_out_at_serializable,
+);
 
 async fn a_commit_that_only_the_primary_has_is_never_read(adapter: Adapter) {
     let mut primary = server().await;
@@ -53,4 +60,43 @@ async fn a_commit_that_only_the_primary_has_is_never_read(adapter: Adapter) {
     assert_eq!(within(ledger.begin()).await.unwrap().sql(RECORDS).await.unwrap(), "1");
     ledger.append(0).await.unwrap();
     assert_eq!(standby.sql(RECORDS), "1 2");
+}
+
+async fn marks_and_commits_outlive_a_crash(adapter: Adapter) {
+    let mut server = unflushed_server().await;
+    create_table(&server);
+    server.sql("CHECKPOINT");
+    let node = Node::connect("memory:").await.unwrap();
+    let guard = acquire(&node).await;
+    let ledger = Db::new(adapter, &url(server.addr()), 2).open(guard.term()).await.unwrap();
+    assert_eq!(after_crash(&mut server, "SELECT count(*) FROM leasehold.mark").await, "1");
+    within(ledger.append(0)).await.unwrap();
+    assert_eq!(after_crash(&mut server, RECORDS).await, "1");
+}
+
+async fn a_standby_is_waited_out_at_serializable(adapter: Adapter) {
+    let primary = server().await;
+    create_table(&primary);
+    primary.sql("ALTER ROLE app SET default_transaction_isolation = serializable");
+    let standby = Postgres::new().standby_of(&primary).start().await.unwrap();
+    let endpoint = Endpoint::start(primary.addr()).await;
+    let db = Db::new(adapter, &url(endpoint.addr), 2);
+    let node = Node::connect("memory:").await.unwrap();
+    let guard = acquire(&node).await;
+    let ledger = db.open(guard.term()).await.unwrap();
+
+    endpoint.point_at(standby.addr());
+    primary.terminate_clients();
+    tokio::select! {
+        result = ledger.begin() => panic!("it does not wait for the primary: {result:?}"),
+        () = standby.until("SELECT sum(sessions_killed) > 0 FROM pg_stat_database", "t") => {}
+    }
+    eventually("a probe that names the standby", async || {
+        db.probe().await.unwrap_err().to_string().contains("the server is a standby")
+    })
+    .await;
+
+    endpoint.point_at(primary.addr());
+    within(ledger.append(0)).await.unwrap();
+    assert_eq!(primary.sql(RECORDS), "1");
 }
