@@ -193,6 +193,32 @@ async fn commits_are_forced_even_if_the_server_does_not_force_them() {
     assert_eq!(cluster.sql("SELECT setting FROM seen"), "on");
 }
 
+#[cfg(feature = "_all-tests")]
+#[tokio::test]
+async fn installations_assignments_and_bindings_are_forced_too() {
+    let server = Postgres::new().config("synchronous_commit", "off").start().await.unwrap();
+    let cluster = Cluster::new(Database::Postgres(Box::new(server)));
+    let note =
+        |what| format!("INSERT INTO public.seen VALUES ({what}, current_setting('synchronous_commit'))");
+    cluster.sql(&format!(
+        "CREATE TABLE public.seen (what text, setting text);
+         CREATE FUNCTION public.note() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN {}; RETURN NULL; END $$;
+         CREATE FUNCTION public.note_ddl() RETURNS event_trigger LANGUAGE plpgsql AS $$ BEGIN {}; END $$;
+         CREATE EVENT TRIGGER note ON ddl_command_end WHEN TAG IN ('CREATE TABLE') EXECUTE FUNCTION public.note_ddl()",
+        note("TG_TABLE_NAME"),
+        note("'install'")
+    ));
+    cluster.storage().await;
+    for table in ["assignment", "lease_store"] {
+        cluster.sql(&format!(
+            "CREATE CONSTRAINT TRIGGER note AFTER INSERT ON @{table} INITIALLY DEFERRED FOR EACH ROW EXECUTE FUNCTION public.note()"
+        ));
+    }
+    let _a = cluster.replica("a").await;
+    let seen = cluster.sql("SELECT DISTINCT what || ' ' || setting FROM seen ORDER BY 1");
+    assert_eq!(seen, "assignment on\ninstall on\nlease_store on");
+}
+
 #[tokio::test(start_paused = true)]
 async fn a_replica_with_another_database_is_refused_while_the_others_run() {
     let cluster = Cluster::memory().await;

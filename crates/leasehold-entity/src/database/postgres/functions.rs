@@ -24,6 +24,9 @@ const FUNCTION_SETTINGS: &str = "SET search_path = pg_catalog, pg_temp \
 /// The settings of writes. They enable warnings, because only a warning shows that a commit has stopped
 /// waiting for a standby.
 const WRITE_SETTINGS: &str = "set_config('client_min_messages', 'warning', true)";
+/// Like [`WRITE_SETTINGS`], for the functions that do not have their commit flushed by themselves.
+const FLUSHED_WRITE_SETTINGS: &str = "set_config('client_min_messages', 'warning', true), \
+    CASE current_setting('synchronous_commit') WHEN 'off' THEN set_config('synchronous_commit', 'on', true) END";
 /// The settings of reads. They turn `row_security` off unless the check has found it active. A read then
 /// fails, rather than missing rows, if a policy is added while it waits for the table. Writes cannot turn it
 /// off, because the user's triggers may rely on policies. The lock timeout is the same as for commits;
@@ -164,6 +167,7 @@ impl Functions {
             }
         };
         let write = statement(WRITE_SETTINGS);
+        let flushed_write = statement(FLUSHED_WRITE_SETTINGS);
         let read = statement(READ_SETTINGS);
         let sweep = statement(SWEEP_SETTINGS);
         // `sweep_expired` also takes the table to sweep, which is passed as a literal.
@@ -188,7 +192,7 @@ impl Functions {
             .read_variants(cache_index::READ_MESSAGES),
             mark: write("mark_suspects", &["suspect"], &[MARKS]).prepared(cache_index::MARK),
 
-            assign: write("assign", &[], &[GROUP]).checked(None),
+            assign: flushed_write("assign", &[], &[GROUP]).checked(None),
             due_alarms: read("due_alarms", &[], &[SHARDS, "except_keys text[]", LIMIT])
                 .prepared(cache_index::DUE_ALARMS),
             sweep_v0_1_6: sweep("sweep_receipts", &[], &[LIMIT]).prepared(cache_index::SWEEP_V0_1_6),
@@ -200,7 +204,7 @@ impl Functions {
                 .prepared(cache_index::DUE_TASKS),
             sweep_receipts: sweep_receipts.prepared(cache_index::SWEEP_RECEIPTS),
             sweep_history: sweep("sweep_history", HISTORIES, &[LIMIT]).prepared(cache_index::SWEEP_HISTORY),
-            correct_expiries: write("correct_expiries", HISTORIES, &[EXPIRIES, LIMIT])
+            correct_expiries: flushed_write("correct_expiries", HISTORIES, &[EXPIRIES, LIMIT])
                 .prepared(cache_index::CORRECT_EXPIRIES),
         }
     }

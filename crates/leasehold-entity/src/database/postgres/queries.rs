@@ -3,7 +3,7 @@
 
 use super::{CallFailure, Postgres, get};
 use crate::database::{Fault, expand};
-use leasehold_postgres::extension::Query;
+use leasehold_postgres::extension::{FLUSH, Query};
 use tokio_postgres::{
     Row,
     error::SqlState,
@@ -57,7 +57,8 @@ impl Postgres {
         assert!(values.len() <= MAX_VALUES, "too many values for {sql}");
         let parameters: String = (1..=values.len()).map(|number| format!(", ${number}")).collect();
         // The statement is not a parameter, so that the server's views and logs show it.
-        let call = format!("SELECT \"{}\".run_statement($sql${sql}$sql${parameters})", self.schema);
+        let call =
+            format!("SELECT \"{}\".run_statement($sql${sql}$sql${parameters}) WHERE {FLUSH}", self.schema);
         let mut rows = Vec::new();
         for row in self.send_texts(call, values).await? {
             let columns: Vec<Option<String>> = get(&row, 0)?;

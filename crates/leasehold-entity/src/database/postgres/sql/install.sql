@@ -16,6 +16,8 @@ DECLARE
 BEGIN
 PERFORM pg_catalog.set_config('search_path', 'pg_catalog, pg_temp', true);
 PERFORM pg_advisory_xact_lock(hashtextextended('leasehold entities', 0));
+-- Replicas go on at once, so a crash must not undo this.
+PERFORM set_config('synchronous_commit', 'on', true) WHERE current_setting('synchronous_commit') = 'off';
 
 <<first>>
 BEGIN
