@@ -129,6 +129,12 @@ pub trait Driver: Send + Sync + fmt::Debug + 'static {
         Duration::ZERO
     }
 
+    /// See [`Ledgers::time_since_loss`](crate::schedule::Ledgers::time_since_loss).
+    #[doc(hidden)]
+    fn time_since_loss(&self) -> Option<Duration> {
+        None
+    }
+
     /// Returns when each of these leases was last in use, in milliseconds of [`time`](Self::time). This is
     /// the time of its last write or extension, or of the expiry that followed.
     ///

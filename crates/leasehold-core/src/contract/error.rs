@@ -116,6 +116,13 @@ pub enum StoreErrorKind {
     /// was claimed.
     #[error("the clock of this host is {0:?} ahead of the store's, and no slot was claimed: set the clock")]
     ClockAhead(Duration),
+    /// The store has restarted, and may have lost leases that are still held. It grants this lease again after
+    /// about this time.
+    #[error(
+        "the store has restarted and may have lost leases that are still held, so it grants this one only in \
+         {0:?}; `leasehold doctor` names the settings that avoid this wait"
+    )]
+    Restarted(Duration),
     /// The configuration cannot work.
     #[error("{0}")]
     Config(Arc<str>),
@@ -165,6 +172,7 @@ impl StoreErrorKind {
             Self::SessionMissing => "session-missing",
             Self::NotWriting(_) => "not-writing",
             Self::ClockAhead(_) => "clock-ahead",
+            Self::Restarted(_) => "restarted",
             Self::Config(_) => "config",
             Self::Closed => "closed",
             Self::Other => "other",
@@ -329,6 +337,7 @@ impl StoreError {
             | StoreErrorKind::TimedOut(_)
             | StoreErrorKind::Locked(_)
             | StoreErrorKind::SessionMissing
+            | StoreErrorKind::Restarted(_)
             // The retry needs a new attempt id.
             | StoreErrorKind::SpentAttempt
             | StoreErrorKind::Other => Retry::Soon,

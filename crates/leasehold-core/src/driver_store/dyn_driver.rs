@@ -21,6 +21,7 @@ pub(super) trait DynDriver: Send + Sync + fmt::Debug {
     fn capabilities(&self) -> &Capabilities;
     fn time(&self) -> Option<u64>;
     fn max_skew(&self) -> Duration;
+    fn time_since_loss(&self) -> Option<Duration>;
     fn used_until<'a>(&'a self, keys: &'a [Key]) -> DriverFuture<'a, Vec<Option<u64>>>;
     fn get<'a>(&'a self, keys: &'a [Key]) -> BoxFuture<'a, Vec<Found>>;
     fn attachment<'a>(&'a self, key: &'a Key) -> DriverFuture<'a, Option<Arc<[u8]>>>;
@@ -73,6 +74,10 @@ impl<D: Driver> DynDriver for D {
 
     fn max_skew(&self) -> Duration {
         Driver::max_skew(self)
+    }
+
+    fn time_since_loss(&self) -> Option<Duration> {
+        Driver::time_since_loss(self)
     }
 
     fn used_until<'a>(&'a self, keys: &'a [Key]) -> DriverFuture<'a, Vec<Option<u64>>> {

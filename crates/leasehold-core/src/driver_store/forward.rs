@@ -268,6 +268,10 @@ impl<D: Driver> FenceChecks for DriverStore<D> {
 }
 
 impl<D: Driver> Ledgers for DriverStore<D> {
+    fn time_since_loss(&self) -> Option<Duration> {
+        self.erased.time_since_loss()
+    }
+
     fn ledger<'a>(
         &'a self,
         schedule: &'a LeaseName,

@@ -81,6 +81,10 @@ async fn write_ledger(
 }
 
 impl Ledgers for ErasedStore {
+    fn time_since_loss(&self) -> Option<Duration> {
+        self.shared.driver.time_since_loss()
+    }
+
     fn ledger<'a>(
         &'a self,
         schedule: &'a LeaseName,

@@ -61,6 +61,13 @@ pub trait Ledgers: Send + Sync + 'static {
         Box::pin(async move { Err(StoreError::new(kind, Verb::WriteSchedule, "the store").on(schedule)) })
     }
 
+    /// Returns how long ago the store's server restarted, if it may have lost writes from before. This sends no
+    /// request. A store that learns of a restart while it writes a ledger reports a conflict.
+    #[doc(hidden)]
+    fn time_since_loss(&self) -> Option<Duration> {
+        None
+    }
+
     /// Returns the ledgers of all schedules whose names begin with `prefix` (bytes, no wildcards), ordered by
     /// name.
     fn ledgers<'a>(&'a self, prefix: &'a str) -> BoxFuture<'a, Result<NamedLedgers, StoreError>>;
