@@ -27,8 +27,12 @@
 //! says. The mark is raised before the write, in the same step, so older writes are refused even if this
 //! write fails.
 //!
+//! A server with a memory limit and an `allkeys-*` policy could evict the mark, so it refuses each write that
+//! would set or raise one, with [`FencedError::Failed`]. This check needs the permission `+info`, and is left
+//! out without it.
+//!
 //! # What is not guaranteed
-//! * Protection after the mark was lost: by `FLUSHALL`, by eviction, or by a failover to a replica without
+//! * Protection after the mark was lost: by `FLUSHALL`, by a crash, or by a failover to a replica without
 //!   it. The next write is then accepted under any fencing token, and sets the mark again.
 //! * Atomicity of your own scripts: if a script fails half-way, Redis does not roll it back.
 

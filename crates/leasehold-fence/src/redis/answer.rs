@@ -43,6 +43,10 @@ pub(super) fn read(
                 format!("key {floor_key} does not contain the floors of retired marks"),
             )
         }
+        "evicts" => FencedError::failed(format!(
+            "with maxmemory-policy {detail}, Redis may evict the key {key} and then accept a stale write, so \
+             nothing was written: run `CONFIG SET maxmemory-policy noeviction`, or choose a volatile-* policy"
+        )),
         // Reading or raising the mark failed, so the write did not run.
         "mark" if server_error.is_wrong_type() => {
             FencedError::unreadable(mark, format!("key {key} has another type of value"))

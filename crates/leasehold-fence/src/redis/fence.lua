@@ -9,6 +9,16 @@
 --   {'stale', mark}, {'stray', mark}     the token is too low, or too high
 --   {'mark', error}                      reading or raising the mark has failed
 --   {'unreadable'}, {'floor'}            the mark, or the list of floors, is malformed
+--   {'evicts', policy}                   the server may evict the mark
+
+-- Returns the server's policy if it evicts keys without an expiry, and the user may read it.
+local function evicting_policy()
+  -- The server logs each denial, so it is asked for the right first. Redis 6.2 cannot be asked.
+  local is_known, may_read = pcall(redis.acl_check_cmd, 'INFO', 'memory')
+  local info = (may_read or not is_known) and redis.pcall('INFO', 'memory')
+  if type(info) ~= 'string' or string.find(info, '\nmaxmemory:0\r', 1, true) then return end
+  return string.match(info, '\nmaxmemory_policy:(allkeys[%w-]*)')
+end
 
 -- Raises the mark at `key`, or returns the reply that refuses the token.
 local function check(key, presented)
@@ -31,6 +41,9 @@ local function check(key, presented)
   end
   if tonumber(presented) < tonumber(floor) then return {'stale', floor} end
   if mark ~= presented then
+    -- A token that equals the mark is safe on any server, so only a term's first write pays for this.
+    local policy = evicting_policy()
+    if policy then return {'evicts', policy} end
     local kept = redis.pcall('SET', key, presented)
     if kept.err then return {'mark', kept.err} end
   end

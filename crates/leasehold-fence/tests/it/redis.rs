@@ -1,6 +1,7 @@
 //! Data in Redis behind a fence.
 
 mod contract;
+mod evictions;
 mod opened;
 mod stream;
 
