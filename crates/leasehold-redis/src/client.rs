@@ -52,6 +52,7 @@ use crate::{
     error::{connect_error, failure, failure_at, is_connection_lost, may_have_written},
     names::Names,
     script::Request,
+    ttls::LongTtls,
 };
 use futures_util::future::{FutureExt, Shared as SharedFuture, join, join_all};
 use leasehold_core::{
@@ -102,6 +103,7 @@ struct Inner {
     names: Names,
     servers: Servers,
     clock: ServerClock,
+    long_ttls: LongTtls,
     batcher: Batcher<Arc<Request>, batch::BatchOutcome>,
     /// Whether the latest batch was large, so that its callers are likely to return together.
     expects_crowd: AtomicBool,
@@ -238,6 +240,7 @@ impl Client {
             names: Names::new(config.prefix.clone(), config.database),
             servers: Servers::new(config)?,
             clock: ServerClock::default(),
+            long_ttls: LongTtls::default(),
             batcher: Batcher::default(),
             expects_crowd: AtomicBool::new(false),
             replicas: WaitPool::default(),
@@ -297,6 +300,10 @@ impl Client {
     /// Returns the estimate of the server's clock.
     pub(crate) fn clock(&self) -> &ServerClock {
         &self.inner.clock
+    }
+
+    pub(crate) fn long_ttls(&self) -> &LongTtls {
+        &self.inner.long_ttls
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {

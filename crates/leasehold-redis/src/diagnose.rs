@@ -1,8 +1,14 @@
 //! Finds server settings that endanger leases.
 
-use crate::{client::Client, error::failure};
+use crate::{
+    client::Client,
+    error::failure,
+    trust::{Opening, Run},
+};
 use futures_util::{StreamExt, future::join};
-use leasehold_core::{AttemptId, Durability, Finding, Severity, StoreErrorKind, Verb, driver::DriverError};
+use leasehold_core::{
+    AttemptId, BootClock, Clock, Durability, Finding, Severity, StoreErrorKind, Verb, driver::DriverError,
+};
 use redis::{FromRedisValue, Value};
 use std::{collections::HashMap, time::Duration};
 
@@ -80,13 +86,14 @@ async fn check_pubsub(client: &Client) -> Option<Finding> {
     Some(Finding { severity, code, text })
 }
 
-/// Returns the durability of the weakest server, and logs the findings above `Info`. Called once, when a
-/// store is opened.
-pub(crate) async fn durability(client: &Client, store: &str) -> Durability {
+/// Returns what the servers say of themselves, and whether all of them take snapshots. The durability is that
+/// of the weakest. Also logs the findings above `Info`. Called once, when a store is opened.
+pub(crate) async fn at_opening(client: &Client, store: &str) -> (Opening, bool) {
+    let sent_at = BootClock.now();
     // A failure yields the weakest durability rather than an error, because a Cluster with one server down
     // must still be usable.
     let result = tokio::time::timeout(client.config().limits.connect(1), inspect_servers(client)).await;
-    let Ok(Ok(servers)) = result else { return Durability::Server };
+    let Ok(Ok(servers)) = result else { return (Opening::default(), false) };
     for finding in collect_findings(&servers, store) {
         finding.log(store);
     }
@@ -96,7 +103,18 @@ pub(crate) async fn durability(client: &Client, store: &str) -> Durability {
         Durability::ProcessCrash => 1,
         _ => 0,
     };
-    servers.iter().map(Server::durability).min_by_key(strength).unwrap_or(Durability::Server)
+    let is_denied =
+        |server: &Server| server.info.as_ref().is_err_and(|error| *error.kind() == StoreErrorKind::Denied);
+    let hidden_policy = |server: &Server| {
+        Run::evicting_policy(server.setting("maxmemory-policy"), server.setting("maxmemory"))
+    };
+    let opening = Opening {
+        runs: servers.iter().filter_map(|server| Run::read(server.info.as_ref().ok()?, sent_at)).collect(),
+        durability: servers.iter().map(Server::durability).min_by_key(strength).unwrap_or(Durability::Server),
+        is_denied: servers.iter().any(is_denied),
+        hidden_policy: servers.iter().filter(|server| server.info.is_err()).find_map(hidden_policy),
+    };
+    (opening, servers.iter().all(|server| server.setting("save").is_some_and(|save| !save.is_empty())))
 }
 
 /// Reads `INFO` and `CONFIG GET *` from each primary.
@@ -160,11 +178,14 @@ impl Server {
         findings
     }
 
+    fn setting(&self, name: &str) -> Option<&str> {
+        self.settings.as_ref().ok()?.get(name).map(String::as_str)
+    }
+
     /// Returns which failures the server's data survives. Assumes the worst for an unknown setting.
     fn durability(&self) -> Durability {
-        let setting = |name: &str| self.settings.as_ref().ok()?.get(name).map(String::as_str);
-        let pauses_syncs = setting("no-appendfsync-on-rewrite") == Some("yes");
-        match (setting("appendonly"), setting("appendfsync")) {
+        let pauses_syncs = self.setting("no-appendfsync-on-rewrite") == Some("yes");
+        match (self.setting("appendonly"), self.setting("appendfsync")) {
             (Some("yes"), Some("always")) if !pauses_syncs => Durability::PowerLoss,
             (Some("yes"), _) => Durability::ProcessCrash,
             _ => Durability::Server,
@@ -207,11 +228,11 @@ fn check_eviction(properties: &ServerProperties<'_>, findings: &mut Vec<Finding>
         );
         findings.push(Finding { severity: Severity::Info, code: "eviction", text });
     } else if policy != "noeviction" {
-        let has_memory_limit = properties.get("maxmemory").is_some_and(|limit| limit != "0");
+        let has_memory_limit = properties.get("maxmemory") != Some("0");
         let severity = if has_memory_limit { Severity::Danger } else { Severity::Warning };
         let mut text = format!(
-            "maxmemory-policy is {policy}. At its memory limit, the server may evict leases and fence counters, and \
-             two replicas may then hold one lease. "
+            "maxmemory-policy is {policy}. At its memory limit, the server may evict leases and fence counters, so \
+             no lease is granted while it has a limit. "
         );
         if !has_memory_limit {
             text += "No limit is set now. ";
@@ -229,17 +250,18 @@ fn check_persistence(properties: &ServerProperties<'_>, findings: &mut Vec<Findi
         .or_else(|| properties.get("aof_enabled").map(|on| on == "1"));
     if is_append_only == Some(false) {
         let text = if properties.get("save").is_none_or(|save| !save.is_empty()) {
-            "The server saves only snapshots. A restart loses all leases acquired since the last one, and other \
-             replicas can then acquire them while they are still held. Set appendonly to yes."
+            "The server saves only snapshots. A restart loses all leases acquired since the last one, so no \
+             lease is granted for a ttl afterwards. Set appendonly to yes, and appendfsync to always."
         } else {
-            "The server saves nothing to disk. A restart loses all leases, and other replicas can then acquire them \
-             while they are still held. Set appendonly to yes."
+            "The server saves nothing to disk. A restart loses all leases, and a process that starts afterwards can \
+             acquire one while it is still held. Set appendonly to yes, and appendfsync to always."
         };
         findings.push(Finding { severity: Severity::Warning, code: "no-persistence", text: text.to_owned() });
     } else if let Some(text) =
         unsynced_writes(properties.get("appendfsync"), properties.get("no-appendfsync-on-rewrite"))
     {
-        findings.push(Finding { severity: Severity::Info, code: "last-second", text: text.to_owned() });
+        let text = format!("{text} So no lease is granted for a ttl after a restart.");
+        findings.push(Finding { severity: Severity::Info, code: "last-second", text });
     }
 }
 
@@ -291,13 +313,13 @@ fn unsynced_writes(appendfsync: Option<&str>, no_sync_on_rewrite: Option<&str>) 
 }
 
 fn not_allowed_finding(command: &str) -> Finding {
-    Finding {
-        severity: Severity::Info,
-        code: "not-allowed-to-look",
-        text: format!(
-            "This user may not run {command}, so eviction and persistence of the server were not checked."
-        ),
+    let mut text = format!(
+        "This user may not run {command}, so eviction and persistence of the server were not checked."
+    );
+    if command == "INFO" {
+        text += " A restart that loses leases goes unnoticed. Give it +info.";
     }
+    Finding { severity: Severity::Info, code: "not-allowed-to-look", text }
 }
 
 /// Returns the finding for a server of a Cluster that does not answer. The leases in its slots are
@@ -314,7 +336,7 @@ const fn is_denied_or_unsupported(error: &DriverError) -> bool {
 }
 
 /// Parses the `key:value` lines of `INFO`.
-fn parse_info(info: &str) -> Settings {
+pub(crate) fn parse_info(info: &str) -> Settings {
     let pairs = info.lines().filter_map(|line| line.trim_end().split_once(':'));
     pairs.map(|(key, value)| (key.to_owned(), value.to_owned())).collect()
 }

@@ -7,11 +7,12 @@
 //! The keys may be *sharded* over several servers, by a Cluster or by a proxy. A script then reaches only the
 //! keys of one lease, so the client *probes* for shards before it combines the entries of several leases.
 //!
-//! This file reads and lists entries. `swap` changes them, `head` serves sleeping waiters, and `layout`
-//! checks and migrates their layout.
+//! This file reads and lists entries. `swap` changes them, `head` serves sleeping waiters, `layout`
+//! checks and migrates their layout, and `restarts` leaves evidence of the server's restarts.
 
 mod head;
 mod layout;
+mod restarts;
 mod swap;
 
 pub use layout::migrate;
@@ -26,8 +27,9 @@ use crate::{
     script::{GET, LIST, READ_SECOND_KEY, Request},
     session::Session,
     subscription::RedisSubscription,
+    trust::{Opening, Trust},
 };
-use futures_util::future::{join, join_all};
+use futures_util::future::{join_all, join3};
 use leasehold_core::{
     BootClock, Capabilities, Clock, Durability, Finding, Moment, Reach, StoreErrorKind,
     driver::{
@@ -37,6 +39,7 @@ use leasehold_core::{
     format,
 };
 use redis::{Cmd, FromRedisValue, RedisError, Value};
+use restarts::Recorded;
 use std::{
     collections::BTreeMap,
     fmt,
@@ -74,6 +77,7 @@ pub struct RedisDriver {
     session: Session,
     address: String,
     capabilities: Capabilities,
+    trust: Trust,
     /// Whether the store was migrated from layout 1. Processes that use that layout may still be running, and
     /// must be locked out of each lease.
     is_migrated: bool,
@@ -133,6 +137,7 @@ impl RedisDriver {
             client,
             address,
             capabilities,
+            trust: Trust::new(Opening::default(), None),
             is_migrated: false,
             may_publish,
         })
@@ -178,6 +183,7 @@ impl RedisDriver {
 
         let stored = StoredEntry::read(&text, server_time.time);
         let mut stored = stored.ok_or_else(|| DriverError::corrupt(name(), "leasehold did not write it"))?;
+        self.client.long_ttls().on_seen(key, &stored.entry.version);
         if is_orphaned {
             stored.entry.liveness = Liveness::Orphaned;
             if stored.entry.session.as_ref() == Some(self.session.id()) {
@@ -520,11 +526,16 @@ impl Connect for RedisDriver {
     async fn connect(config: &Config) -> Result<Self, DriverError> {
         let mut driver = Self::open(config).await?;
         // The layout is asked for first, because a proxy may close the connection at `INFO` or `CONFIG`.
-        let (is_migrated, durability) =
-            Box::pin(join(driver.check_layout(), diagnose::durability(&driver.client, &driver.address)))
-                .await;
+        let inspecting = diagnose::at_opening(&driver.client, &driver.address);
+        let (is_migrated, recorded, (opening, takes_snapshots)) =
+            Box::pin(join3(driver.check_layout(), driver.recorded_run(), inspecting)).await;
         driver.is_migrated = is_migrated?;
-        driver.capabilities.durability = durability;
+        driver.capabilities.durability = opening.durability;
+        if let (Recorded::Absent, [run]) = (&recorded, &opening.runs[..]) {
+            Box::pin(driver.record_first_run(run, takes_snapshots)).await;
+        }
+        let recorded_run = if let Recorded::Run(id) = &recorded { Some(id.as_str()) } else { None };
+        driver.trust = Trust::new(opening, recorded_run);
         Ok(driver)
     }
 }
@@ -550,6 +561,10 @@ impl Driver for RedisDriver {
 
     fn time(&self) -> Option<u64> {
         self.client.clock().time()
+    }
+
+    fn time_since_loss(&self) -> Option<Duration> {
+        self.trust.time_since_loss()
     }
 
     async fn get(&self, keys: &[Key]) -> Vec<Found> {

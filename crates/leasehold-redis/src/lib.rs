@@ -29,10 +29,29 @@
 //! * Tokens still rise after `FLUSHALL`, a restart without persistence or a failover, because they follow the
 //!   server's clock. If that clock is behind, the next token is still higher than the last one that the
 //!   acquiring process has seen.
+//! * No lease is granted by a server that [may evict it](crate#eviction), nor by one that
+//!   [may have lost it](crate#restarts) while it is still held.
 //! * At the memory limit, existing leases are renewed, released and handed over. A new lease is refused, and
 //!   so is the lock of `leasehold fence check`, whose command then does not run.
 //! * A release is published with the lease's new state, so waiting processes need no request to learn of it.
 //! * Every call ends by its caller's deadline.
+//!
+//! # Eviction
+//! A server with a memory limit and an `allkeys-*` policy grants no lease, and accepts no token of `leasehold
+//! fence check`. The error is `Config` if that has been so since the store was opened, which ends an election.
+//! Otherwise it is `NotWriting`, and candidates wait for the repair. Reads, renewals and releases go on. In a
+//! Cluster, this concerns only the leases of that server.
+//!
+//! The `volatile-*` policies evict only waiters and messages, which delays handoffs.
+//!
+//! # Restarts
+//! After a restart that may have lost writes, a grant fails with `Restarted` until the server has run for the
+//! lease's ttl, and up to a second more. That ttl is the longest of the request's, the last stored term's, and
+//! any that this process has seen. An append-only file is trusted if it has `appendfsync always`, or if `CONFIG
+//! GET` is not allowed. Nothing is noticed without `INFO`.
+//!
+//! The wait does not bring lost writes back. A resource's highest token, the lock of `leasehold fence check` or
+//! the pause of a schedule may be gone.
 //!
 //! # Permissions
 //! The page above has a complete `ACL SETUSER` command. If you want to grant less:
@@ -43,6 +62,7 @@
 //! * `+scan` reveals the names of all keys on the server. It is needed only by `leasehold prune --retired`,
 //!   by [`migrate`], for listings on a sharded Redis, and to remove the highest tokens that resources have
 //!   recorded for forgotten names.
+//! * `+bgsave` is used once for each prefix, and only if the server has snapshots but no append-only file.
 //! * With Sentinel, keep `+wait` even if the URL has no `wait` parameter, because the driver asks the
 //!   replicas when too few sentinels respond.
 //! * Without `+publish`, changes are still made, but waiting processes notice them only when the ttl is over.
@@ -105,6 +125,7 @@
 // session         crash detection: a subscription that ends with this process
 // subscription    notifications, by publish and subscribe
 // client          finds the primaries, and sends requests to them
+// trust, ttls     whether a server may grant a lease, and how long it must wait after a restart
 // diagnose        settings that endanger leases
 // config, error   the address; failures, and whether a request may have taken effect
 mod client;
@@ -119,6 +140,8 @@ mod names;
 mod script;
 mod session;
 mod subscription;
+mod trust;
+mod ttls;
 
 #[doc(hidden)]
 #[deprecated = "a name of version 0.0.1; see docs/upgrading.md"]

@@ -15,6 +15,7 @@
 //! leasehold:leases:more              hash     names added by users who may not write sets; schedules too
 //! leasehold:{RANDOM}:probe           string   exists while a connection is probed for shards
 //! leasehold:layout                   string   the layout version
+//! leasehold:server                   string   the run of the server on which the store began
 //! leasehold:session:ID               channel  subscribed as long as a process lives
 //! leasehold:{ID}:ended               channel  announces that the process with this session has ended
 //! leasehold:{wake~ADDRESS}:message   channel  wake-ups of the waiters of one process
@@ -84,6 +85,11 @@ impl Names {
     /// Returns the key of the layout version.
     pub(crate) fn layout(&self) -> String {
         format!("{}layout", self.prefix)
+    }
+
+    /// Returns the key that names the server's first run.
+    pub(crate) fn server(&self) -> String {
+        format!("{}server", self.prefix)
     }
 
     /// Returns the key that a lease's record or a fence mark had in layout 1.

@@ -40,7 +40,7 @@ macro_rules! script {
     };
 }
 // Compares and swaps permanent entries, which are Redis strings.
-script!(SWAP, ["session", "full", "layout_1", "swap"], Some(1), Access::Write);
+script!(SWAP, ["session", "full", "layout_1", "run", "swap"], Some(1), Access::Write);
 // Compares and swaps expiring entries, which are fields of one Redis hash.
 script!(FIELD, ["full", "field"], Some(2), Access::Write);
 script!(GET, ["session", "layout_1", "get"], Some(3), Access::Read);
@@ -63,7 +63,7 @@ static BATCH: LazyLock<Script> = LazyLock::new(|| {
         // The 2 must equal the `batch_index` of `FIELD`. `batch.lua` rereads the clock before each call of
         // that script, because fields are ordered by their creation time.
         "local protect, FIELD = pcall, 2\n",
-        source!("session", "full", "layout_1", "together"),
+        source!("session", "full", "layout_1", "run", "together"),
         "local scripts = {function(KEYS, ARGV)\n",
         include_str!("scripts/swap.lua"),
         "end, function(KEYS, ARGV)\n",
@@ -241,7 +241,8 @@ mod tests {
     /// Lua reports an unknown name only when it reaches it, which may take a full server.
     #[test]
     fn a_script_has_exactly_the_helpers_that_it_uses() {
-        let helpers: [(&str, &[&str]); 4] = [
+        let helpers: [(&str, &[&str]); 5] = [
+            ("local function distrust(", &["distrust"]),
             ("local function is_orphaned(", &["NONE", "is_orphaned", "shown"]),
             ("local function is_full(", &["is_full", "was_full"]),
             ("local function is_layout_1(", &["TOMBSTONE", "is_layout_1"]),

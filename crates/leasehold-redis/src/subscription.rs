@@ -155,7 +155,10 @@ impl RedisSubscription {
         let stored = self.client.clock().time().and_then(|now| StoredEntry::read(text, now));
         let key = Key { item: String::from_utf8_lossy(item).into(), ..key };
         match stored {
-            Some(stored) => Event::Changed(key, stored.entry),
+            Some(stored) => {
+                self.client.long_ttls().on_seen(&key, &stored.entry.version);
+                Event::Changed(key, stored.entry)
+            }
             None => Event::Touched(key),
         }
     }

@@ -8,17 +8,20 @@ use super::{ReadResult, RedisDriver};
 use crate::{
     client::Answer,
     config::Wait,
+    diagnose::parse_info,
     entry::{self, ID_LEN, NONE, StoredEntry},
     error::{describe_error, failure},
     script::{EXTEND, FIELD, Request, SWAP},
+    trust::{Guard, Need, Run},
+    ttls,
 };
 use leasehold_core::{
-    AttemptId, BootClock, Clock, StoreErrorKind,
+    AttemptId, BootClock, Clock, Moment, StoreErrorKind,
     driver::{
         Attachment, Collection, Condition, DriverError, Key, Swap, Swapped, Version, Write, renewal_patience,
     },
 };
-use redis::{RedisError, Value};
+use redis::{FromRedisValue, RedisError, Value};
 use std::{io::Write as _, str::from_utf8, time::Duration};
 
 // The conditions that the script for fields accepts in place of a version.
@@ -32,6 +35,10 @@ const KEEP_VALUE: &str = "+";
 /// A script's reply for an entry that it has changed. If it has changed all entries, it omits the replies.
 const APPLIED: i64 = 1;
 
+/// How often a swap is sent. The second time is for a server that was new to the driver, and the third for a
+/// failover in between.
+const MAX_SENDS: usize = 3;
+
 impl RedisDriver {
     /// Writes or deletes one permanent entry. Extensions go through [`Self::extend`].
     ///
@@ -42,42 +49,118 @@ impl RedisDriver {
     /// creates one.
     pub(super) async fn swap(&self, swap: &Swap) -> Result<Swapped, DriverError> {
         let session = if swap.ephemeral { Box::pin(self.session.open()).await? } else { NONE };
-        let version = new_version();
+        let version = version_for(swap);
         let wait = if swap.confirmed { self.client.config().wait } else { None };
-        let mut request = self.string_request(swap, &version, session, wait.is_some());
-        if swap.key.collection == Collection::Lease && !swap.confirmed && swap.ttl.is_some() {
-            // This write may renew a lease with several holders. `swap.ttl` is the longest ttl among them, so
-            // the limit is derived from this process's own ttls instead.
-            request.doubt_after = Some(self.client.config().limits.renewal_patience());
-        }
+        let need = self.need_of(swap);
+        let mut is_repeated = false;
 
-        let sent_at = BootClock.now();
-        let (Answer { value, is_repeated, relies_on_wait }, replication_failure) =
-            self.execute(request, wait).await?;
+        for _ in 0..MAX_SENDS {
+            let guard = need.map(|need| self.guard(need)).transpose();
+            let guard = guard.map_err(|kind| DriverError::refused(kind).with_unknown(is_repeated))?;
+            let guard_text = guard.as_ref().map_or("", |guard| &guard.text);
+            let mut request = self.string_request(swap, &version, [session, guard_text], wait.is_some());
+            if swap.key.collection == Collection::Lease && !swap.confirmed && swap.ttl.is_some() {
+                // This write may renew a lease with several holders. `swap.ttl` is the longest ttl among them,
+                // so the limit is derived from this process's own ttls instead.
+                request.doubt_after = Some(self.client.config().limits.renewal_patience());
+            }
 
-        // The script answers `unseen` if the server does not see this process's session.
-        if matches!(&value, Value::BulkString(word) if word == b"unseen") {
-            self.session.on_reported_missing(sent_at);
-            return Err(DriverError::refused(StoreErrorKind::SessionMissing).with_unknown(is_repeated));
-        }
+            let sent_at = BootClock.now();
+            let (answer, replication_failure) = match self.execute(request, wait).await {
+                Ok(outcome) => outcome,
+                Err(error) if is_repeated => return Err(error.with_unknown(true)),
+                Err(error) => return Err(error),
+            };
+            is_repeated |= answer.is_repeated;
 
-        let (server_time, mut replies) = self.split_time(value, sent_at)?;
-        // The script returns the current entry only if the condition has failed.
-        if let Some(reply) = replies.pop() {
-            return resolve_conflict(
-                self.parse_entry(&swap.key, reply, server_time),
-                version,
-                is_repeated,
-                relies_on_wait,
-            );
+            // The script answers `unseen` if the server does not see this process's session.
+            if matches!(&answer.value, Value::BulkString(word) if word == b"unseen") {
+                self.session.on_reported_missing(sent_at);
+                return Err(DriverError::refused(StoreErrorKind::SessionMissing).with_unknown(is_repeated));
+            }
+
+            let (server_time, mut replies) = self.split_time(answer.value, sent_at)?;
+            // The script returns the word `run` and the server's `INFO` if the guard has not allowed the write.
+            if let (Some(need), [_, info]) = (need, &replies[..]) {
+                let result = Box::pin(self.on_distrusted_run(swap, need, info, sent_at)).await;
+                match result.map_err(|error| error.with_unknown(is_repeated))? {
+                    // The first try may have been written, which a conflict would deny.
+                    Some(_) if is_repeated => return Err(DriverError::unknown(StoreErrorKind::Unreachable)),
+                    Some(conflict) => return Ok(conflict),
+                    None => continue,
+                }
+            }
+            // The script returns the current entry only if the condition has failed.
+            if let Some(reply) = replies.pop() {
+                let entry = self.parse_entry(&swap.key, reply, server_time);
+                return resolve_conflict(entry, version, is_repeated, answer.relies_on_wait);
+            }
+
+            if let Some(guard) = &guard {
+                self.trust.on_accepted(guard, server_time.time);
+            }
+            if let Some(kind) = replication_failure {
+                return Ok(Swapped::Unconfirmed(version, kind));
+            }
+            if matches!(need, Some(Need::Grant(_))) {
+                self.client.long_ttls().on_granted(&swap.key);
+            }
+            if wait.is_some() && swap.key.collection.is_watched() {
+                Box::pin(self.publish(swap, &version, session, server_time.time)).await;
+            }
+            return Ok(Swapped::Done(version));
         }
-        if let Some(kind) = replication_failure {
-            return Ok(Swapped::Unconfirmed(version, kind));
+        let error = DriverError::refused(StoreErrorKind::Unreachable).with_unknown(is_repeated);
+        Err(error.because("each request has reached another server"))
+    }
+
+    /// Returns what a swap needs of its server. Renewals and releases need nothing, so holders go on.
+    fn need_of(&self, swap: &Swap) -> Option<Need> {
+        if !swap.confirmed || swap.write == Write::Delete {
+            return None;
         }
-        if wait.is_some() && swap.key.collection.is_watched() {
-            Box::pin(self.publish(swap, &version, session, server_time.time)).await;
+        match swap.key.collection {
+            Collection::Lease => {
+                let ttl = self.client.long_ttls().on_request(&swap.key, swap.ttl.unwrap_or_default());
+                Some(Need::Grant(ttl.max(last_ttl(swap))))
+            }
+            Collection::Schedule => Some(Need::Ledger),
+            _ => Some(Need::Mark),
         }
-        Ok(Swapped::Done(version))
+    }
+
+    fn guard(&self, need: Need) -> Result<Guard, StoreErrorKind> {
+        let is_known = self.client.is_sharded() || self.client.is_one_server();
+        self.trust.guard(need, is_known.then(|| self.client.is_one_server()))
+    }
+
+    /// Learns from the `INFO` of a server that has not accepted a guard. Returns the result of the swap, or
+    /// `None` if it can be sent again.
+    async fn on_distrusted_run(
+        &self,
+        swap: &Swap,
+        need: Need,
+        info: &Value,
+        sent_at: Moment,
+    ) -> Result<Option<Swapped>, DriverError> {
+        let info = parse_info(&String::from_redis_value_ref(info).unwrap_or_default());
+        let Some(run) = Run::read(&info, sent_at) else {
+            self.trust.on_hidden();
+            return Ok(None);
+        };
+        let id = run.id.clone();
+        if self.trust.learn(run) {
+            self.record_restart().await;
+        }
+        if let Some(kind) = self.trust.refusal(&id, need) {
+            return Err(kind.into());
+        }
+        // The ledger may have been changed without knowledge of the restart, so its writer must decide again.
+        if matches!(need, Need::Ledger) && self.trust.time_since_loss().is_some() {
+            let stored = self.get_strings(std::slice::from_ref(&swap.key)).await.pop().transpose()?;
+            return Ok(Some(Swapped::Conflict(stored.flatten().map(|stored| stored.entry))));
+        }
+        Ok(None)
     }
 
     /// Sends a change, and waits for replicas if `wait` is set. The second value is an error if too few
@@ -100,7 +183,13 @@ impl RedisDriver {
     ///
     /// `scripts/swap.lua` defines the keys, the arguments and the numbers of the options. A batch merges the
     /// calls that are alike.
-    fn string_request(&self, swap: &Swap, version: &str, session: &str, defers_publish: bool) -> Request {
+    fn string_request(
+        &self,
+        swap: &Swap,
+        version: &str,
+        session_and_guard: [&str; 2],
+        defers_publish: bool,
+    ) -> Request {
         let names = self.client.names();
         let is_lease = swap.key.collection == Collection::Lease;
         let creates_or_deletes = swap.condition == Condition::Absent || swap.write == Write::Delete;
@@ -153,7 +242,9 @@ impl RedisDriver {
         request.joined_arg(&[&options, &flags, names.channel_suffix().as_bytes()]);
         request.arg(swap.ttl.map_or(0, ceil_millis));
         match &swap.write {
-            Write::Put(value) => request.arg(session).arg(version).arg(&**value),
+            Write::Put(value) => {
+                request.joined_arg(&session_and_guard.map(str::as_bytes)).arg(version).arg(&**value)
+            }
             // An extension never gets here, because it has a script of its own.
             Write::Delete | Write::Extend => request.arg("").arg("").arg(""),
         };
@@ -298,6 +389,23 @@ pub(super) fn new_version() -> Version {
     let mut digits = [0; ID_LEN];
     let _ = write!(&mut digits[..], "{:016x}", random >> 64);
     from_utf8(&digits).unwrap_or_default().into()
+}
+
+/// Returns the version that a swap of a permanent entry writes. That of a lease has the ttl of its last term.
+fn version_for(swap: &Swap) -> Version {
+    if swap.key.collection != Collection::Lease {
+        return new_version();
+    }
+    let ttl = swap.ttl.unwrap_or_default();
+    ttls::stamp(&new_version(), if swap.confirmed { ttl } else { ttl.max(last_ttl(swap)) })
+}
+
+/// Returns the ttl in the version that a swap replaces, or zero.
+fn last_ttl(swap: &Swap) -> Duration {
+    match &swap.condition {
+        Condition::Unchanged { version, .. } => ttls::stamped(version),
+        Condition::Always | Condition::Absent => Duration::ZERO,
+    }
 }
 
 /// Interprets a failed condition. Either another process has changed the entry, or this request was sent

@@ -3,12 +3,12 @@
 -- KEYS: the entries. Their keys in layout 1, if those are declared. Their attachments, unless those are kept. Perhaps an
 --       index, which is a set of names, and the hash for users without rights on sets.
 -- ARGV: the number of swaps and their options, as one byte each, and behind them the suffix of the keys' channels.
---       The ttl in ms, 0 for none. The session, or nothing to delete the entries.
+--       The ttl in ms, 0 for none. The session and perhaps the guard of `run.lua`, or nothing to delete the entries.
 --       Then for each swap: its new version, and its value. The version that the entry must have, if the condition needs one.
 --       Its name, if there is an index. Its attachment, if that is put. Its key in layout 1, if that is checked but not declared.
 -- Returns the time in ms if all changes were made; otherwise the answer of the only swap, or a list with that of each.
 -- An answer is the time if the change was made; otherwise {the time, the current state or 0 for data in layout 1}, `unseen`
--- if the session is not seen, or an error. An error after a write that stays begins with `PARTIAL`.
+-- if the session is not seen, that of `run.lua`, or an error. An error after a write that stays begins with `PARTIAL`.
 --
 -- Only a batch passes several swaps, and only it includes `together.lua`. Nothing here may raise an error, which would hide the
 -- writes of the other swaps.
@@ -25,7 +25,8 @@ local index = attachment == KEEP and attachments or attachments + count
 local set, hash = KEYS[index + 1], KEYS[index + 2]
 -- How many arguments a swap has, and which of them is its name.
 local width, name = (#ARGV - 3) / count, condition > ABSENT and 4 or 3
-local ttl, session = ARGV[2], ARGV[3]
+local ttl, session, guard = ARGV[2], sub(ARGV[3], 1, 16), sub(ARGV[3], 17)
+local doubt = guard ~= '' and distrust(guard)
 -- A released lease expires now, so that `prune` finds the end of its use.
 local ends = format(' %013d ', ttl ~= '0' and now + ttl + 1 or is_lease == 1 and now or 0)
 
@@ -55,6 +56,8 @@ for i = 1, count do
     failures[i] = orphaned
   elseif condition ~= ALWAYS and (condition ~= state or found and version ~= ARGV[at + 3]) then
     failures[i] = {now, shown(found)}
+  elseif doubt then
+    failures[i] = doubt
   elseif session == '' then
     local done = pcall('DEL', key)
     if type(done) == 'table' then

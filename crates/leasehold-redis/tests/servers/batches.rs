@@ -101,11 +101,11 @@ async fn a_batch_needs_no_command_for_many_keys(flavour: Flavour) {
     assert_eq!(store.list("").await.unwrap().len(), 20);
 }
 
-/// Earlier releases did not list `MSET` among the rights, and operators are alerted by denials.
+/// Earlier releases did not list `MSET` and `INFO` among the rights, and operators are alerted by denials.
 #[tokio::test]
 async fn a_user_without_the_right_to_mset_causes_no_denial() {
     let server = Redis::new().flavour(Flavour::Redis82).start().await.unwrap();
-    add_user(&server, &[ACL, "-mset"]);
+    add_user(&server, &[ACL, "-mset -info"]);
     let store = open_and_probe(&format!("redis://lh:pw@{}", server.addr())).await;
     server.cli(&["ACL", "LOG", "RESET"]);
     hold_twice(&store, &numbered("order", 20)).await;

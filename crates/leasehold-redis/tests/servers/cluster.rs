@@ -206,7 +206,8 @@ async fn a_primary_that_is_gone_takes_no_others_with_it() {
         within(store.watch(Scope::Names(vec![lease(names.last().unwrap())]))).await.unwrap();
     }
     cluster.nodes[0].restart().await.unwrap();
-    settle(&store, &request(&names[0], "me")).await;
+    // The restarted server grants nothing for a ttl.
+    settle(&store, &AcquireRequest { ttl: Duration::from_secs(1), ..request(&names[0], "me") }).await;
 }
 
 /// A replica takes the place of a primary that died: renewals find it, which go to all nodes together.

@@ -199,12 +199,16 @@ pub(crate) async fn connect(server: &RedisServer) -> redis::aio::MultiplexedConn
     client.get_multiplexed_async_connection_with_config(&patient).await.unwrap()
 }
 
-/// Every key on a server, except the indexes and the layout version.
+/// Every key on a server, except the indexes and what the store records about itself.
 pub(crate) fn keys(server: &RedisServer) -> Vec<String> {
     let keys = server.cli(&["KEYS", "*"]).text();
     let mut keys: Vec<String> = keys
         .lines()
-        .filter(|key| !["leasehold:leases", "leasehold:schedules", "leasehold:layout"].contains(key))
+        .filter(|key| {
+            !["leases", "schedules", "layout", "server"]
+                .iter()
+                .any(|own| key.strip_prefix("leasehold:") == Some(own))
+        })
         .map(str::to_owned)
         .collect();
     keys.sort();

@@ -13,7 +13,7 @@ crate::common::on_each_version!(a_password_that_the_server_quotes_is_not_shown);
 /// As `docs/stores/redis.md` gives it.
 pub(crate) const ACL: &str = "resetkeys ~leasehold:* resetchannels &leasehold:* -@all +eval +evalsha +get +mget +exists +set +mset \
                    +setrange +del +sadd +srem +sunion +sscan +scan +hget +hset +hdel +hgetall +hrandfield +pttl +pexpire +publish +subscribe +unsubscribe \
-                   +psubscribe +punsubscribe +pubsub|numsub +time +ping +wait +select +client|setname";
+                   +psubscribe +punsubscribe +pubsub|numsub +time +ping +wait +select +client|setname +info";
 
 /// What a Cluster needs besides.
 pub(crate) const CLUSTER_ACL: &str = "+cluster|slots +cluster|nodes +asking";

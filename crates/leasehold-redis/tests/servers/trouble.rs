@@ -80,7 +80,7 @@ async fn a_password_that_is_changed_is_told_as_denied() {
 /// The herd: many callers, one attempt to connect at a time.
 #[tokio::test]
 async fn callers_who_lost_their_server_do_not_storm_it() {
-    let mut server = Redis::new().start().await.unwrap();
+    let mut server = Redis::new().appendonly("always").start().await.unwrap();
     let store = open(&server.url()).await;
     server.kill().await;
     let answers = acquire_all(&store, &numbered("job", 200)).await;
