@@ -1,5 +1,7 @@
 //! Repairs and turns on a real server, with a new node and connection for each process.
 
+mod crashes;
+
 use leasehold::{
     Fence, Node,
     shards::{Shards, ShardsError},
