@@ -20,6 +20,7 @@ mod current_run;
 mod definition;
 mod details;
 mod ledger;
+mod lost;
 mod outcome;
 mod slot;
 mod slot_id;

@@ -77,6 +77,7 @@ mod handle;
 mod job;
 mod lane;
 mod limited;
+mod lost;
 mod message;
 mod one_slot;
 mod promise;

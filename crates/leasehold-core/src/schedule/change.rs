@@ -715,7 +715,7 @@ impl OpenRun {
 }
 
 impl SlotReport {
-    const fn skipped(slot: Slot, why: Skipped) -> Self {
+    pub(super) const fn skipped(slot: Slot, why: Skipped) -> Self {
         Self { slot, attempt: 0, outcome: SlotOutcome::Skipped(why), is_open: false }
     }
 }

@@ -146,6 +146,7 @@ fn claim_next_slot(
         }
         _ => Vec::new(),
     };
+    reports.extend(super::lost::skip_slots(settings, ledger, author.now, None));
     let (begun, new_reports) = ledger.begin(author);
     reports.extend(new_reports);
     (begun, reports)

@@ -180,7 +180,9 @@ async fn claim_and_run(settings: &Settings, slot: Slot, term: &Term) -> Result<S
             return (Err(ledger.definition.timetable.clone()), Vec::new());
         }
         ledger.definition = settings.definition().clone();
-        let (decision, mut reports) = ledger.claim(slot, &Settings::author(FIRST_LANE, term, now));
+        let mut reports = super::lost::skip_slots(settings, ledger, now, Some(slot));
+        let (decision, claim_reports) = ledger.claim(slot, &Settings::author(FIRST_LANE, term, now));
+        reports.extend(claim_reports);
         reports.extend(ledger.overtaken(slot, term.replica(), now));
         (Ok(decision), reports)
     };
