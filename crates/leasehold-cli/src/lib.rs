@@ -93,6 +93,7 @@ fn build_runtime() -> std::io::Result<tokio::runtime::Runtime> {
 fn findings_to_log(verb: &cli::Verb) -> log::Findings {
     use cli::Verb::{Run, Schedule, Slot};
     match verb {
+        Run(run) if run.waiting.try_once => log::Findings::Dangers,
         _ if !verb.holds_leases() => log::Findings::None,
         Run(_) | Slot(_) | Schedule(_) if !std::io::stderr().is_terminal() => log::Findings::Dangers,
         _ => log::Findings::All,

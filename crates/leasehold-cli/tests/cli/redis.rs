@@ -39,3 +39,17 @@ fn doctor_fails_on_an_address_where_no_lease_can_be_had() {
     );
     assert_eq!(output(&mut on(&server.url(), &["status"])).1, "");
 }
+
+/// Cron mails only what a job prints.
+#[test]
+#[ignore = "needs Redis"]
+fn a_single_try_on_an_evicting_server_runs_nothing_and_says_what_to_do() {
+    let evicting = Redis::new().config("maxmemory-policy", "allkeys-lru").config("maxmemory", "100mb");
+    let server = block_on(evicting.start()).unwrap();
+    for run in [&["run", "job", "--try", "--", "echo", "ran"][..], &["run", "job", "--", "echo", "ran"]] {
+        let (code, out, err) = output(&mut on(&server.url(), run));
+        assert_eq!((code, &*out), (69, ""), "{err}");
+        assert!(err.contains("CONFIG SET maxmemory-policy noeviction"), "{err}");
+    }
+    assert_eq!(output(&mut on(&server.url(), &["status"])).0, 0);
+}

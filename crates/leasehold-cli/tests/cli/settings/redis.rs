@@ -65,6 +65,7 @@ async fn the_settings_of_other_clients_work() {
     assert!(!report.to_string().contains("damaged-leases"), "{report}");
     cli("CONFIG SET maxmemory-policy allkeys-lru");
     assert!(home.run(&address, "", &["run", MARK, "--ttl=60s", "--", "true"]).2.contains("may evict leases"));
+    cli("CONFIG SET maxmemory-policy noeviction");
     cli("ACL SETUSER default nopass");
     home.reaches(&format!("unix://{socket}"), "REDISCLI_AUTH=of-another-server");
 }
