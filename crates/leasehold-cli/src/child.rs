@@ -1,28 +1,32 @@
-//! Runs a command in its own process group, which cannot outlive this process and is ended as a whole.
+//! Runs a command in its own process group. Its *family*, which is the command and all its descendants in any
+//! group, cannot outlive this process and is ended as a whole.
 //!
 //! * [`Order`] says what to run. [`Reaper`] starts and reaps processes. [`Keeper`] runs blocking
 //!   calls. [`Terminal`] decides which group is in the foreground.
 //! * *Stopped* has its job-control meaning: suspended by a signal such as TSTP, until CONT.
 //! * [`Child::event`] reports that the command has exited or stopped. The caller decides what follows,
 //!   because it knows whether the lease is still held.
-//! * [`Child::end`] returns when *nothing* of the group is left. Only then may the lease be released.
-//! * If this process is killed, the kernel kills the command, and the [`Guard`] kills its group. The guard
+//! * [`Child::end`] returns when *nothing* of the family is left. Only then may the lease be released.
+//! * If this process is killed, the kernel kills the command, and the [`Guard`] kills its family. The guard
 //!   also does so if this process is paused past the lease's deadline: see [`Child::keep_trusted`].
-//! * Dropping a `Child` kills the group at once, without waiting. That happens when the lease is lost.
+//! * Dropping a `Child` kills the family at once, without waiting. That happens when the lease is lost.
 //!
-//! This does not cover processes that leave the group on purpose (`setsid`, a daemon, the jobs of an
-//! interactive shell), or that run on other hosts.
+//! This does not cover processes that leave the session on purpose (`setsid`, a daemon), or that run on other
+//! hosts. The module `family` says how the others are found.
 
 mod account;
 mod cause;
 pub(crate) mod descriptors;
+mod family;
 mod group;
 mod guard;
 mod keeper;
 mod kill;
+mod mark;
 mod order;
 mod output;
 mod parent_death;
+mod processes;
 mod reaper;
 mod status;
 
@@ -38,9 +42,10 @@ pub use reaper::Reaper;
 pub use status::ChildStatus;
 
 use crate::signals::{self, Signals};
-use group::Group;
+use family::Family;
 use guard::GuardHandle;
 use leasehold::store::{BootClock, Clock, Moment};
+use mark::Mark;
 use output::Relay;
 use reaper::ProcessState;
 use rustix::{
@@ -71,18 +76,17 @@ const STOP_TIMEOUT: Duration = Duration::from_millis(100);
 /// How long to wait for a signal that was already sent to this process to reach its listener.
 const SIGNAL_DELIVERY_TIMEOUT: Duration = Duration::from_millis(100);
 
-/// A running command and its group.
+/// A running command and its family.
 #[derive(Debug)]
 pub struct Child {
-    /// The process group, which the command leads.
-    group: Arc<Group>,
+    family: Arc<Family>,
     /// The command's stops and its exit, as the reaper publishes them.
     state: watch::Receiver<ProcessState>,
     keeper: Keeper,
     terminal: Option<Terminal>,
-    /// Set if the command runs as another user. A separate session denies it access to our terminal.
+    /// Set if the command has its own session, and so no access to our terminal.
     has_own_session: bool,
-    /// Ends the group if we are killed or paused.
+    /// Ends the family if we are killed or paused.
     guard: GuardHandle,
     /// Reads the command's output, if that is captured.
     relay: Option<Relay>,
@@ -99,7 +103,7 @@ pub struct Child {
 /// What happened to a command.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ChildEvent {
-    /// The command has exited. Other members of its group may still run, until [`Child::end`].
+    /// The command has exited. Other members of its family may still run, until [`Child::end`].
     Exited(ChildStatus),
     /// The command was stopped by the signal with this number. See [`Child::suspend`].
     Stopped(i32),
@@ -125,7 +129,7 @@ pub enum Suspended {
     Left,
 }
 
-/// How a process group ended.
+/// How a command and its family ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct GroupEnd {
     /// How the command itself ended.
@@ -135,8 +139,7 @@ pub struct GroupEnd {
 }
 
 impl Child {
-    /// Spawns the command described by `order` on the thread of `keeper`, together with its [`Guard`] process
-    /// if it needs one.
+    /// Spawns the command described by `order` on the thread of `keeper`, together with its [`Guard`] process.
     ///
     /// `until` must return the lease's current deadline, on [`BootClock`]. If the deadline has already
     /// passed, the command is not started, and this returns `Ok(None)`.
@@ -155,8 +158,7 @@ impl Child {
         let reaper = keeper.reaper.clone();
         let scratch = order.scratch().map(ToOwned::to_owned);
         let start_guard = move || reaper.start_guard(scratch.as_deref()).inspect_err(warn_unguarded).ok();
-        // Only health checks are detached. They are short, and need no guard process.
-        let guard = if order.is_detached() { None } else { keeper.call(start_guard).await };
+        let guard = keeper.call(start_guard).await;
 
         let mut pending_spawn = PendingSpawn { guard: guard.clone() };
         // The guard gets its deadline before the command starts, because we may be paused at any point.
@@ -180,7 +182,7 @@ impl Child {
             never = send_deadlines => never,
         };
 
-        // Either the `Child` now owns the group, or nothing was started.
+        // Either the `Child` now owns the family, or nothing was started.
         pending_spawn.disarm();
         result.map(Some)
     }
@@ -193,8 +195,10 @@ impl Child {
         terminal: Option<Terminal>,
     ) -> Result<Self, SpawnError> {
         let mut command = order.command();
-        parent_death::prepare_child(&mut command, guard.clone(), order);
-        let has_own_session = order.other_user().is_some();
+        let mark = Mark::random();
+        command.env(Mark::VARIABLE, mark.to_string());
+        parent_death::prepare_child(&mut command, guard.clone(), order, mark);
+        let has_own_session = order.has_own_session();
         let guard = GuardHandle::new(guard, order.scratch());
         let spawn_error = |cause: String, source| {
             // The child registers with the guard before exec, so the guard may be watching a dead group.
@@ -205,7 +209,7 @@ impl Child {
         let relay = order
             .connect_streams(&mut command)
             .map_err(|error| spawn_error(format!("its input or output cannot be set up: {error}"), error))?;
-        let (group, state) = keeper.reaper.spawn(&mut command).map_err(|error| {
+        let (family, state) = keeper.reaper.spawn(&mut command, has_own_session, mark).map_err(|error| {
             let cause = match order.other_user() {
                 Some(user) if Errno::from_io_error(&error) != Some(Errno::NOENT) => {
                     format!("it cannot be started as user {}: {error}", user.name)
@@ -216,7 +220,7 @@ impl Child {
         })?;
 
         Ok(Self {
-            group,
+            family,
             state,
             keeper,
             terminal: if has_own_session { None } else { terminal },
@@ -271,13 +275,16 @@ impl Child {
 
     /// Returns the command's process id, which is also the id of its group.
     pub(crate) fn pid(&self) -> i32 {
-        self.group.id().as_raw_nonzero().get()
+        self.family.group().id().as_raw_nonzero().get()
     }
 
-    /// Returns whether all processes of the command's group have ended.
-    #[must_use]
-    pub fn is_gone(&self) -> bool {
-        self.group.is_gone()
+    /// Returns whether the command, or anything that it has started, still runs.
+    pub async fn has_leftovers(&self) -> bool {
+        if !self.family.group().is_gone() {
+            return true;
+        }
+        let family = self.family.clone();
+        self.keeper.call(move || family.has_leftovers()).await
     }
 
     /// Returns whether the command was given the terminal, so that Ctrl-C reached it and not us.
@@ -291,8 +298,10 @@ impl Child {
         self.interrupts += 1;
     }
 
-    /// Passes a signal on to the group. The second INT becomes KILL, so that pressing Ctrl-C twice ends any
-    /// command.
+    /// Passes a signal on. The second INT becomes KILL, so that pressing Ctrl-C twice ends any command.
+    ///
+    /// INT and TERM go to the whole family. Other signals go only to the group, because HUP or USR1 would end
+    /// the workers that a supervisor keeps in other groups.
     ///
     /// A termination signal also continues a stopped group, which could not handle it otherwise. CONT is
     /// not passed on, because only the caller knows whether the command may go on: see [`Self::resume`].
@@ -303,18 +312,29 @@ impl Child {
             Signal::TSTP if self.ignores_tstp() => {}
             Signal::INT if self.interrupts > 0 => {
                 self.killed_by_interrupt = true;
-                self.group.signal(Signal::KILL);
+                self.family.group().signal(Signal::KILL);
+                let family = self.family.clone();
+                self.keeper.post(move || family.kill());
             }
-            Signal::INT | Signal::TERM | Signal::HUP | Signal::QUIT => {
+            Signal::INT | Signal::TERM => {
                 self.interrupts += u32::from(signal == Signal::INT);
-                self.group.signal(signal);
-                self.group.signal(Signal::CONT);
+                self.ask_to_end(signal);
+            }
+            Signal::HUP | Signal::QUIT => {
+                self.family.group().signal(signal);
+                self.family.group().signal(Signal::CONT);
             }
             signal => {
                 self.tstp_forwarded |= signal == Signal::TSTP;
-                self.group.signal(signal);
+                self.family.group().signal(signal);
             }
         }
+    }
+
+    /// Lets the keeper thread send `signal` and CONT to the family.
+    fn ask_to_end(&self, signal: Signal) {
+        let family = self.family.clone();
+        self.keeper.post(move || family.ask_to_end(signal));
     }
 
     /// Takes the terminal back, and stops this process and its group too, if a shell with job control can
@@ -351,30 +371,30 @@ impl Child {
     /// A process that was stopped between vfork and exec keeps its parent waiting in the kernel, where the
     /// parent cannot stop. So the group is continued for a moment.
     async fn retry_tstp(&self) {
-        let group = self.group.clone();
-        if self.keeper.call(move || group.waits_in_vfork()).await {
-            self.group.signal(Signal::CONT);
+        let family = self.family.clone();
+        if self.keeper.call(move || family.waits_in_vfork()).await {
+            self.family.group().signal(Signal::CONT);
             // A blocking sleep, so that this future cannot be dropped here and leave the command running.
             std::thread::sleep(EXEC_TIME);
-            self.group.signal(Signal::TSTP);
+            self.family.group().signal(Signal::TSTP);
         }
     }
 
     /// Continues a stopped command. Returns the terminal to it if it had it before and this process is in the
     /// foreground.
     pub fn resume(&mut self) {
-        let group = self.group.id();
+        let group = self.family.group().id();
         if let Some(terminal) = &mut self.terminal {
             terminal.lend_again(group);
         }
         self.tstp_forwarded = false;
-        self.group.signal(Signal::CONT);
+        self.family.group().signal(Signal::CONT);
     }
 
     /// Continues a command that stopped to get the terminal, or that no shell could continue. Returns whether
     /// it did.
     fn try_continue(&mut self, signal: i32) -> bool {
-        let group = self.group.id();
+        let group = self.family.group().id();
         let wants_terminal = signal == Signal::TTIN.as_raw() || signal == Signal::TTOU.as_raw();
         let should_continue = match &mut self.terminal {
             // CONT discards a pending TSTP, so it would undo a Ctrl-Z that came meanwhile. That is only
@@ -390,7 +410,7 @@ impl Child {
         if should_continue {
             // CONT cancels the pending TSTP, which must not block the next request for the terminal.
             self.tstp_forwarded = false;
-            self.group.signal(Signal::CONT);
+            self.family.group().signal(Signal::CONT);
         }
         should_continue
     }
@@ -413,16 +433,16 @@ impl Child {
     pub fn keep_trusted<F: Fn() -> Moment>(&self, until: F) -> impl Future<Output = Infallible> + use<F> {
         let guard = self.guard.clone();
         let keeper = self.keeper.clone();
-        let group = self.group.clone();
+        let family = self.family.clone();
         async move {
             let mut last_deadline = None;
             loop {
                 // After the deadline, the guard exits by itself, and needs no replacement.
-                if until() > BootClock.now() && guard.is_missing(&group) {
+                if until() > BootClock.now() && guard.is_missing(&family) {
                     let guard = guard.clone();
                     let reaper = keeper.reaper.clone();
-                    let group = group.clone();
-                    keeper.call(move || guard.replace(&reaper, &group)).await;
+                    let family = family.clone();
+                    keeper.call(move || guard.replace(&reaper, &family)).await;
                     last_deadline = None;
                 }
 
@@ -439,32 +459,31 @@ impl Child {
         }
     }
 
-    /// Sends TERM to every member, and CONT in case it is stopped. The future completes when the group is
+    /// Sends TERM to every member, and CONT in case it is stopped. The future completes when the family is
     /// gone.
     pub fn terminate(&self) -> impl Future<Output = ()> + use<> {
-        self.group.signal(Signal::TERM);
-        self.group.signal(Signal::CONT);
-        let group = self.group.clone();
+        self.ask_to_end(Signal::TERM);
+        let family = self.family.clone();
         let keeper = self.keeper.clone();
-        async move { keeper.reaper.wait_until_gone(&group, &keeper).await }
+        async move { keeper.reaper.wait_until_gone(&family, &keeper).await }
     }
 
-    /// Terminates all remaining processes of the group, and waits until the last one is reaped.
+    /// Terminates all remaining processes of the family, and waits until the last one has ended.
     ///
     /// Each process receives TERM, and CONT in case it is stopped. Processes that still run after `grace`
-    /// receive KILL. If `grace` is zero, KILL is sent immediately. If the group is already empty, no signal
-    /// is sent. Signals that arrive during the grace period are forwarded to the group.
+    /// receive KILL. If `grace` is zero, KILL is sent immediately. If the family is already gone, no signal
+    /// is sent. Signals that arrive during the grace period are [passed on](Self::pass).
     /// Afterwards the terminal is taken back, and its modes are restored if a signal ended the command or
     /// KILL was needed.
     ///
     /// This returns late, or never, if a process cannot be killed because it waits for a dead disk or runs as
     /// another user. It may still be working, so the lease must not be released.
     pub async fn end(&mut self, grace: Duration, signals: &mut Signals) -> GroupEnd {
-        let mut needs_kill = !self.is_gone();
+        let mut is_overdue = true;
         if !grace.is_zero() {
             let gone = timeout(grace, self.terminate());
             tokio::pin!(gone);
-            needs_kill = loop {
+            is_overdue = loop {
                 tokio::select! {
                     in_time = &mut gone => break in_time.is_err(),
                     signal = signals.next() => self.pass(signal),
@@ -473,7 +492,8 @@ impl Child {
         }
 
         let has_exited = self.state.borrow().ended.is_some();
-        let status = if needs_kill { self.kill().await } else { self.status().await };
+        let needs_kill = is_overdue && self.has_leftovers().await;
+        let status = if is_overdue { self.kill().await } else { self.status().await };
         if let Some(terminal) = &self.terminal {
             terminal.take_back();
             if needs_kill || matches!(status, ChildStatus::Signalled(_)) {
@@ -493,13 +513,13 @@ impl Child {
         GroupEnd { status, kill }
     }
 
-    /// Kills the group at once, and returns when it is gone.
+    /// Kills the family at once, and returns when it is gone.
     pub async fn kill(&mut self) -> ChildStatus {
-        self.keeper.reaper.kill(&self.group, Some(&self.keeper)).await;
+        self.keeper.reaper.kill(&self.family, Some(&self.keeper)).await;
         self.status().await
     }
 
-    /// Returns the status of the command, once its group is gone and its output is read.
+    /// Returns the status of the command, once its family is gone and its output is read.
     async fn status(&mut self) -> ChildStatus {
         if let Some(relay) = self.relay.take() {
             relay.finish().await;
@@ -514,23 +534,25 @@ impl Child {
 }
 
 impl Drop for Child {
-    /// Kills the group, because the command must not outlive its lease.
+    /// Kills the family, because the command must not outlive its lease.
     ///
-    /// The keeper thread waits until the group is gone, and the release of the lease waits for that thread.
+    /// The keeper thread kills the members of other groups, and waits until all are gone. The release of the
+    /// lease waits for that thread.
     fn drop(&mut self) {
-        self.group.signal(Signal::KILL);
-        let group = self.group.clone();
+        self.family.group().signal(Signal::KILL);
+        let family = self.family.clone();
         let guard = self.guard.clone();
         let reaper = self.keeper.reaper.clone();
-        let terminal = if self.terminal.is_some() && !group.is_gone() { self.terminal.take() } else { None };
+        let terminal =
+            if self.terminal.is_some() && !family.was_seen_gone() { self.terminal.take() } else { None };
         self.keeper.post(move || {
-            reaper.reap_killed(&group, KILL_TIMEOUT);
+            reaper.kill_and_reap(&family, KILL_TIMEOUT);
             if let Some(terminal) = terminal {
                 terminal.take_back();
                 terminal.restore_modes();
             }
-            // A group that cannot be killed keeps its guard, which tries again when this process ends.
-            if group.is_gone() {
+            // A family that cannot be killed keeps its guard, which tries again when this process ends.
+            if family.was_seen_gone() {
                 guard.dismiss();
             }
         });
@@ -538,7 +560,7 @@ impl Drop for Child {
 }
 
 /// Kills a command whose start is cancelled. Until the start returns, only the guard process knows the id of
-/// the group, so dropping this value makes the guard kill it.
+/// the family, so dropping this value makes the guard kill it.
 struct PendingSpawn {
     guard: Option<Guard>,
 }
@@ -559,7 +581,7 @@ impl PendingSpawn {
 
 impl Drop for PendingSpawn {
     fn drop(&mut self) {
-        // A deadline in the past makes the guard kill the group at once.
+        // A deadline in the past makes the guard kill the family at once.
         self.send_deadline(Moment::from_nanos(0));
     }
 }

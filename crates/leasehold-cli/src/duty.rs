@@ -1,8 +1,8 @@
 //! [`CommandRunner`]: runs the user's command during one term of a lease. `run`, `elect` and scheduled jobs
 //! all use it.
 //!
-//! The runner passes the term to the command in environment variables, supervises the command, and ends its
-//! process group before the lease is released.
+//! The runner passes the term to the command in environment variables, supervises the command, and ends it
+//! and all that it has started before the lease is released.
 //!
 //! A *term* is the time for which this replica holds the lease under one fencing token. A *note* is the bytes
 //! that one term leaves for the next, and a *slot* is one time at which a schedule is due. The *guard* is a
@@ -81,14 +81,14 @@ pub(crate) struct ShardPosition {
     count: u32,
 }
 
-/// What is known about a command once its process group is gone.
+/// What is known about a command once all its processes are gone.
 struct CommandEnd {
     status: ChildStatus,
     /// Why the runner ended the command, or `None` if it exited by itself.
     stop_reason: Option<StopReason>,
     /// The last signal that was passed on to the command.
     last_signal: Option<Signal>,
-    /// Whether the command exited by itself, and left other processes of its group running.
+    /// Whether the command exited by itself, and left other processes running.
     had_leftovers: bool,
 }
 
@@ -164,7 +164,7 @@ impl CommandRunner {
     /// Runs the command for as long as the term allows.
     ///
     /// If the lease is lost, the future stays pending until the library drops it. Dropping it kills the
-    /// command's process group, and the term waits until that group is gone.
+    /// command and its descendants, and the term waits until they are gone.
     pub(crate) async fn run(&self, term: &Term, signals: &mut Signals) -> RunOutcome {
         let drain = self.drain.as_ref().map(Drain::register_command);
         let is_stopping = drain.as_ref().is_some_and(CommandDrain::is_stopping);
@@ -196,6 +196,10 @@ impl CommandRunner {
             }
             let span = self.tracer.begin(command.program(), term);
             let terminal = if self.shard.is_some() { None } else { Terminal::of_this_process() };
+            // Among hundreds of commands, only a session tells cheaply whose a process is.
+            if terminal.is_none() && matches!(self.forwarding, Passing::Notices | Passing::None) {
+                command = command.in_own_session();
+            }
             (notes, span, Child::spawn(&keeper, command, terminal, || grant.trusted_until()).await)
         };
         // The notes and the span are dropped after the child, however this function ends.
@@ -219,7 +223,7 @@ impl CommandRunner {
 
         // If this future is dropped from here on, the command is killed, and this value reports that.
         let kill_report = KillReport::new(term);
-        // The guard needs new deadlines until the whole group is gone.
+        // The guard needs new deadlines until the last process is gone.
         let sending_deadlines = child.keep_trusted(move || grant.trusted_until());
         let running = self.supervise_until_gone(&mut child, drain.as_ref(), term, signals);
         let end = tokio::select! {
@@ -255,7 +259,7 @@ impl CommandRunner {
         }
     }
 
-    /// Supervises the command until it exits or must be ended, and then ends the rest of its group.
+    /// Supervises the command until it exits or must be ended, and then ends what it has started.
     async fn supervise_until_gone(
         &self,
         child: &mut Child,
@@ -266,7 +270,7 @@ impl CommandRunner {
         let stop = self.wait_for_stop_reason(term, drain);
         let Supervised { why: stop_reason, passed: last_signal } =
             supervise(child, signals, self.forwarding, || term.check().is_ok(), stop).await;
-        let had_leftovers = stop_reason.is_none() && !child.is_gone();
+        let had_leftovers = stop_reason.is_none() && child.has_leftovers().await;
         let group_end = self.end(child, stop_reason.as_ref(), drain, term, signals).await;
         CommandEnd { status: group_end.status, stop_reason, last_signal, had_leftovers }
     }

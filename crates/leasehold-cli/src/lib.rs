@@ -56,7 +56,7 @@ pub fn main() -> ExitCode {
 
 // This impl is here so that `child` does not depend on `exit`, which depends on `child`.
 impl child::Guard {
-    /// The entry point of the guard process, which kills a child's process group if the main process dies or
+    /// The entry point of the guard process, which kills a child and its descendants if the main process dies or
     /// is paused past the lease's deadline.
     #[must_use]
     pub fn main() -> Exit {

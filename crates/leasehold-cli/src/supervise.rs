@@ -42,7 +42,7 @@ pub struct Supervised<W> {
     pub passed: Option<Signal>,
 }
 
-/// Supervises `child` until it exits, or `must_end` completes. The caller then [ends](Child::end) its group.
+/// Supervises `child` until it exits, or `must_end` completes. The caller then [ends](Child::end) its family.
 ///
 /// `forwarding` selects which of `signals` are forwarded to the command.
 ///
@@ -80,7 +80,7 @@ pub async fn supervise<W>(
     }
 }
 
-/// Sends TERM to the group of `child`, and waits until it is gone. Returns the output of `cancel` if that
+/// Sends TERM to the family of `child`, and waits until it is gone. Returns the output of `cancel` if that
 /// completes first.
 ///
 /// Waiting for the command alone is not enough, because it may be a shell whose children are still running.

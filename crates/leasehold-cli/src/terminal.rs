@@ -10,7 +10,8 @@
 // return that, while rustix assumes that it never happens.
 use nix::{sys::termios::tcgetsid, unistd};
 use rustix::{
-    process::Pid,
+    io::Errno,
+    process::{Pid, test_kill_process_group},
     stdio::stdin,
     termios::{OptionalActions, Termios, isatty, tcgetattr, tcgetpgrp, tcsetattr, tcsetpgrp},
 };
@@ -70,10 +71,12 @@ impl Terminal {
         self.lent_to.is_some()
     }
 
-    /// Takes the terminal back, unless a third group has it by now.
+    /// Takes the terminal back, unless a third group has it by now and still exists. A shell that was killed
+    /// leaves the terminal with the group of its last job.
     pub(crate) fn take_back(&self) {
         if let Some(group) = self.lent_to
-            && tcgetpgrp(stdin()) == Ok(group)
+            && let Ok(foreground) = tcgetpgrp(stdin())
+            && (foreground == group || test_kill_process_group(foreground) == Err(Errno::SRCH))
         {
             tcsetpgrp(stdin(), self.process_group).ok();
         }

@@ -1,4 +1,4 @@
-//! A second process that kills a command's group if this process is killed or paused.
+//! A second process that kills a command's [family](super::family) if this process is killed or paused.
 //!
 //! The parent-death signal reaches only the command itself. In `sh -c 'import; publish'` it kills the shell,
 //! and leaves `import` running without a lease. If this process is only paused, by STOP or a debugger, no
@@ -8,15 +8,15 @@
 //!
 //! | line | means |
 //! |---|---|
-//! | `until N` | the group may work until the boot clock shows N nanoseconds; the last such line counts |
-//! | `group N` | the group to be guarded; the child sends this line itself, between fork and exec |
-//! | empty | the group is gone: the guard may exit |
+//! | `until N` | the family may work until the boot clock shows N nanoseconds; the last such line counts |
+//! | `family GROUP SESSION MARK` | the family to be guarded; the child sends this line itself, between fork and exec |
+//! | empty | the family is gone: the guard may exit |
 //!
-//! The guard kills the group when the latest deadline has passed, or when the pipe closes without the empty
+//! The guard kills the family when the latest deadline has passed, or when the pipe closes without the empty
 //! line. In the second case it also removes the directory in its arguments, if there is one. Without an
 //! `until`, there is no deadline.
 //!
-//! Before the guard kills the group, it writes a byte to its standard output, which is another pipe. This
+//! Before the guard kills the family, it writes a byte to its standard output, which is another pipe. This
 //! matters if we were paused between renewing the lease and sending the new deadline: we then resume with a
 //! valid lease, and without the byte would mistake the kill for the command's own exit.
 //!
@@ -28,11 +28,11 @@ mod watchdog;
 
 pub(super) use guarded::GuardHandle;
 
+use super::family::{FamilyId, GUARD_NAME};
 use leasehold::store::Moment;
 use rustix::{
     event::{PollFd, PollFlags, Timespec, poll},
     io::{ioctl_fionbio, ioctl_fionread, write},
-    process::Pid,
 };
 use std::{
     ffi::OsString,
@@ -49,7 +49,7 @@ pub struct Guard {
     /// The guard's standard input. It is non-blocking, so that a guard that does not read cannot block us.
     input: Arc<PipeWriter>,
     /// The guard's standard output. It is never read: an unread byte shows that the guard has killed the
-    /// group.
+    /// family.
     report: Arc<PipeReader>,
 }
 
@@ -61,8 +61,8 @@ const GUARD_ARG: &str = "__guard";
 /// missed that line would later kill a group whose id may have been reused.
 const MAX_UNREAD_BYTES: u64 = 1024;
 
-/// Enough for the longest line: `until`, a space, the 20 digits of a `u64` and a newline.
-const MAX_LINE_BYTES: usize = 32;
+/// Enough for the longest line: `family`, two process ids and a mark.
+const MAX_LINE_BYTES: usize = 64;
 
 impl Guard {
     /// Creates the pipes, and returns the handle together with the `Command` that spawns the guard.
@@ -72,7 +72,7 @@ impl Guard {
         ioctl_fionbio(&input, true)?;
         let (report, guard_stdout) = io::pipe()?;
         let mut command = Command::new(this_program()?);
-        command.arg0("leasehold-guard").arg(GUARD_ARG).args(scratch).env_clear();
+        command.arg0(GUARD_NAME).arg(GUARD_ARG).args(scratch).env_clear();
         // The guard has its own group, so that signals to our group or the command's do not reach it.
         command.process_group(0).stdin(guard_stdin).stdout(guard_stdout).stderr(Stdio::null());
         Ok((Self { input: Arc::new(input), report: Arc::new(report) }, command))
@@ -88,17 +88,17 @@ impl Guard {
         self.send(format_args!("until {}\n", until.as_nanos()))
     }
 
-    /// Sends the id of the group. Async-signal-safe, except that a closed pipe may raise SIGPIPE.
-    pub(super) fn set_group(&self, group: Pid) {
-        self.send(format_args!("group {}\n", group.as_raw_pid()));
+    /// Sends the id of the family. Async-signal-safe, except that a closed pipe may raise SIGPIPE.
+    pub(super) fn set_family(&self, family: FamilyId) {
+        self.send(format_args!("family {family}\n"));
     }
 
-    /// Lets the guard exit, because the group is gone.
+    /// Lets the guard exit, because the family is gone.
     pub(super) fn dismiss(&self) {
         self.send(format_args!("\n"));
     }
 
-    /// Returns whether the guard has killed the group, or is about to.
+    /// Returns whether the guard has killed the family, or is about to.
     pub(super) fn has_killed(&self) -> bool {
         ioctl_fionread(&*self.report).is_ok_and(|unread| unread > 0)
     }
@@ -147,6 +147,7 @@ fn this_program() -> io::Result<PathBuf> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::child::mark::Mark;
     use std::io::Read;
 
     /// Only deadlines are dropped, which a paused guard could not enforce anyway.
@@ -159,12 +160,13 @@ mod tests {
         let sent =
             (0..10_000).filter(|nanos| guard.set_deadline(Moment::from_nanos(u64::MAX - nanos))).count();
         assert!((10..100).contains(&sent), "{sent}");
-        guard.set_group(rustix::process::getpid());
+        let family = FamilyId::new(rustix::process::getpid(), false, Mark::random());
+        guard.set_family(family);
         guard.dismiss();
         drop(guard);
         let mut received = String::new();
         other_end.read_to_string(&mut received).unwrap();
         assert_eq!(received.matches("until ").count(), sent, "each line is whole");
-        assert!(received.ends_with(&format!("group {}\n\n", std::process::id())), "{received}");
+        assert!(received.ends_with(&format!("family {family}\n\n")), "{received}");
     }
 }

@@ -2,7 +2,7 @@
 
 use std::{fmt, time::Duration};
 
-/// Why a command's group was sent SIGKILL. `Display` gives a user-facing explanation.
+/// Why a command's family was sent SIGKILL. `Display` gives a user-facing explanation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Kill {
     /// The command itself was still running.
@@ -10,7 +10,7 @@ pub enum Kill {
         /// The grace period between TERM and KILL.
         grace: Duration,
     },
-    /// The command had exited, but other members of its group had not.
+    /// The command had exited, but other members of its family had not.
     Leftovers {
         /// The grace period between TERM and KILL.
         grace: Duration,

@@ -37,6 +37,8 @@ pub struct Order {
     inherits_lease_env: bool,
     /// Whether the command's standard input and output are the null device.
     is_detached: bool,
+    /// Whether the command gets a session of its own, even if it runs as the current user.
+    wants_own_session: bool,
     /// Whether the command's standard output goes to our standard error.
     output_to_stderr: bool,
     /// A temporary directory that the guard removes if this process is killed.
@@ -59,6 +61,7 @@ impl Order {
             input: None,
             inherits_lease_env: false,
             is_detached: false,
+            wants_own_session: false,
             output_to_stderr: false,
             scratch: None,
             user: None,
@@ -196,13 +199,24 @@ impl Order {
         self
     }
 
-    /// Detaches the command: its standard input and output are `/dev/null`, and it gets no guard process.
+    /// Detaches the command: its standard input and output are `/dev/null`, and it has its own session.
     ///
     /// This is meant for health checks, which run while the main command is using this process's streams.
     #[must_use]
     pub const fn apart(mut self) -> Self {
         self.is_detached = true;
+        self.in_own_session()
+    }
+
+    /// Gives the command a session of its own, in which it has no terminal and no job control.
+    pub(crate) const fn in_own_session(mut self) -> Self {
+        self.wants_own_session = true;
         self
+    }
+
+    /// Returns whether the command has its own session. That of another user always has.
+    pub(super) fn has_own_session(&self) -> bool {
+        self.wants_own_session || self.other_user().is_some()
     }
 
     /// Makes the [`Guard`](super::Guard) process remove `directory` if this process is killed.
@@ -214,11 +228,6 @@ impl Order {
 
     pub(super) fn scratch(&self) -> Option<&Path> {
         self.scratch.as_deref()
-    }
-
-    /// Returns whether the command is [detached](Self::apart) from our standard input and output.
-    pub(super) const fn is_detached(&self) -> bool {
-        self.is_detached
     }
 
     /// Returns the program.

@@ -180,7 +180,7 @@ impl Relay {
                 stream.drain();
             }
             drop((wake_rx, drained_tx));
-            // A daemon that has left the command's group may still write.
+            // A daemon that has left the command's session may still write.
             relay(&mut streams, None);
         })?;
         Ok(Some(Self { has_ended, wake, drained }))

@@ -1,6 +1,6 @@
 //! What a child does between fork and exec: it drops root's privileges if it runs as another user, asks for
-//! the parent-death signal, unblocks all signals, and sends its process group id to the [`Guard`], which
-//! kills the group if this process dies.
+//! the parent-death signal, unblocks all signals, takes its [`Mark`], and registers with the [`Guard`], which
+//! kills its family if this process dies.
 //!
 //! This is the only `unsafe` code of the program. The closure runs in the fork of a process with threads,
 //! where only async-signal-safe calls are allowed. It makes system calls through libraries that neither
@@ -9,7 +9,7 @@
 //! The kernel ties the death signal to the *thread* that forked, not to its process. Therefore only a
 //! [`Keeper`](super::Keeper) may spawn children, since its thread outlives the child.
 
-use super::{Account, Guard, Order, descriptors};
+use super::{Account, Guard, Order, descriptors, family::FamilyId, mark::Mark};
 use nix::sys::signal::{SigHandler, SigSet, Signal as NixSignal, signal};
 use rustix::{
     fs::Mode,
@@ -24,40 +24,46 @@ use std::{
 };
 
 /// Makes the child lead a new group, die with the thread that spawns it (on Linux), start with no signal
-/// blocked and the original descriptor limit, and register with `guard`. If `order` names another user, the
-/// child first switches to that user, in a new session.
+/// blocked and the original descriptor limit, take `mark`, and register with `guard`. If `order` says so, the
+/// child first starts a session and switches to another user.
 ///
 /// The child must register itself, because this process may be paused or killed after the child has called
 /// exec, but before it could tell the guard.
 #[allow(unsafe_code, reason = "pre_exec has no safe equivalent; what the closure may do is stated above")]
-pub(super) fn prepare_child(command: &mut Command, guard: Option<Guard>, order: &Order) {
+pub(super) fn prepare_child(command: &mut Command, guard: Option<Guard>, order: &Order, mark: Mark) {
     let parent = getpid();
     let user = order.other_user().cloned();
     let home = order.home().and_then(|home| CString::new(home.as_os_str().as_bytes()).ok());
-    // For another user, `setsid` creates the group. That call would fail in the leader of a group.
-    if user.is_none() {
+    let has_own_session = order.has_own_session();
+    // `setsid` creates a group too, and would fail in the leader of one.
+    if !has_own_session {
         command.process_group(0);
     }
     // SAFETY: the closure only makes async-signal-safe system calls, as the module docs explain.
     unsafe {
         command.pre_exec(move || {
+            if has_own_session {
+                setsid()?;
+            }
             // The user is changed first, because that clears the parent-death signal.
             if let Some(user) = &user {
                 start_user_session(user, home.as_deref())?;
             }
             descriptors::restore_limit();
+            #[cfg(target_os = "linux")]
+            mark.apply();
             die_with(parent)?;
             // Our signal mask blocks TTOU (see `signals::prepare`), and the child would inherit it.
             SigSet::empty().thread_set_mask()?;
             if let Some(guard) = &guard {
-                register_with(guard);
+                register_with(guard, FamilyId::new(getpid(), has_own_session, mark));
             }
             Ok(())
         });
     }
 }
 
-/// Drops root's descriptors, keyring and session, switches to the user, and enters its home if permitted.
+/// Drops root's descriptors and keyring, switches to the user, and enters its home if permitted.
 /// Also resets signal dispositions, and tightens the umask to at least 022.
 fn start_user_session(user: &Account, home: Option<&CStr>) -> io::Result<()> {
     #[cfg(target_os = "linux")]
@@ -75,7 +81,6 @@ fn start_user_session(user: &Account, home: Option<&CStr>) -> io::Result<()> {
     for which in NixSignal::iterator() {
         set_disposition(which, Disposition::Default).ok();
     }
-    setsid()?;
     user.switch_to()?;
     // Add 022 to the inherited umask instead of replacing it, because a stricter mask may protect what the
     // job writes. The mask can only be read by setting it, hence the two calls.
@@ -96,11 +101,11 @@ fn die_with(parent: Pid) -> io::Result<()> {
     if getppid() == Some(parent) { Ok(()) } else { Err(Errno::SRCH.into()) }
 }
 
-/// Sends the child's group to the guard. PIPE is ignored meanwhile: the standard library has reset it to its
+/// Sends the child's family to the guard. PIPE is ignored meanwhile: the standard library has reset it to its
 /// default, so a write to a dead guard would kill the child.
-fn register_with(guard: &Guard) {
+fn register_with(guard: &Guard, family: FamilyId) {
     if let Ok(previous) = set_disposition(NixSignal::SIGPIPE, Disposition::Ignore) {
-        guard.set_group(getpid());
+        guard.set_family(family);
         set_disposition(NixSignal::SIGPIPE, previous).ok();
     }
 }

@@ -7,13 +7,18 @@
 //! as credential plugins, are left alone.
 //!
 //! Each command has a [`Keeper`], the thread that runs its blocking calls, and a [`Guard`], the process
-//! that kills its group if this process dies.
+//! that kills its [`Family`] if this process dies.
 
-use super::{ChildStatus, Guard, Keeper, group::Group, output};
+use super::{
+    ChildStatus, Guard, Keeper,
+    family::{Family, FamilyId},
+    mark::Mark,
+    output,
+};
 use leasehold::store::{BootClock, Clock, sync::lock};
 use rustix::{
     io::Errno,
-    process::{Pid, WaitOptions, WaitStatus, waitpgid, waitpid},
+    process::{Pid, Signal, WaitOptions, WaitStatus, waitpgid, waitpid},
 };
 use std::{
     collections::HashMap,
@@ -31,10 +36,10 @@ use tokio::{
 
 /// The longest time for which the start of one command delays the next.
 const START_TIMEOUT: Duration = Duration::from_secs(1);
-/// How long the end of the program waits for keeper threads. After that, the guards kill any group that is
+/// How long the end of the program waits for keeper threads. After that, the guards kill any family that is
 /// left.
 const KEEPER_TIMEOUT: Duration = Duration::from_secs(5);
-/// The first pause between two checks of whether a group is empty.
+/// The first pause between two checks of whether a family is gone.
 const MIN_POLL_INTERVAL: Duration = Duration::from_millis(1);
 /// The longest such pause.
 const MAX_POLL_INTERVAL: Duration = Duration::from_millis(50);
@@ -75,8 +80,8 @@ struct Shared {
 struct Registry {
     /// The processes that we started and that have not ended.
     states: HashMap<Pid, watch::Sender<ProcessState>>,
-    /// The groups that may still have members.
-    groups: Vec<Arc<Group>>,
+    /// The families whose groups may still have members.
+    families: Vec<Arc<Family>>,
 }
 
 impl Registry {
@@ -135,20 +140,22 @@ impl Reaper {
         self.shared.keepers.subscribe()
     }
 
-    /// Spawns the leader of a new process group, and returns the group and a receiver of the leader's state.
+    /// Spawns the leader of a new process group, and returns its family and a receiver of its state.
     ///
     /// This blocks, and must be called on a keeper thread. A child of the main thread could be reaped as an
     /// orphan before it is registered, which would lose its exit status.
     pub(super) fn spawn(
         &self,
         command: &mut Command,
-    ) -> io::Result<(Arc<Group>, watch::Receiver<ProcessState>)> {
+        has_own_session: bool,
+        mark: Mark,
+    ) -> io::Result<(Arc<Family>, watch::Receiver<ProcessState>)> {
         let (pid, receiver) = self.start_process(command)?;
-        let group = Arc::new(Group::new(pid));
+        let family = Arc::new(Family::new(FamilyId::new(pid, has_own_session, mark)));
         let mut registry = lock(&self.shared.registry);
-        registry.groups.retain(|group| !group.is_gone());
-        registry.groups.push(group.clone());
-        Ok((group, receiver))
+        registry.families.retain(|family| !family.group().is_gone());
+        registry.families.push(family.clone());
+        Ok((family, receiver))
     }
 
     /// Starts a guard process. Like [`spawn`](Self::spawn), this blocks and is only for keeper threads. The
@@ -168,86 +175,89 @@ impl Reaper {
         Ok((pid, receiver))
     }
 
-    /// Waits until the group is empty or has only zombies.
-    pub(super) async fn wait_until_gone(&self, group: &Arc<Group>, keeper: &Keeper) {
-        self.poll_until_gone(group, Some(keeper), || {}).await;
+    /// Waits until no member of the family is alive.
+    pub(super) async fn wait_until_gone(&self, family: &Arc<Family>, keeper: &Keeper) {
+        self.poll_until_gone(family, Some(keeper), false).await;
     }
 
-    /// Kills a group until it is empty or has only zombies. KILL is repeated, because a member may fork
-    /// between two checks. Without a `keeper`, the search for zombies blocks the calling thread.
-    pub(super) async fn kill(&self, group: &Arc<Group>, keeper: Option<&Keeper>) {
-        self.poll_until_gone(group, keeper, || group.signal(rustix::process::Signal::KILL)).await;
+    /// Kills a family until no member is alive. KILL is repeated, because a member may fork between two
+    /// checks. Without a `keeper`, the searches for members block the calling thread.
+    pub(super) async fn kill(&self, family: &Arc<Family>, keeper: Option<&Keeper>) {
+        self.poll_until_gone(family, keeper, true).await;
     }
 
-    /// Kills and reaps all remaining process groups, so that no command outlives this process. Then waits up
-    /// to 5 s for the keeper threads, and flushes the commands' output.
+    /// Kills and reaps all remaining families, so that no command outlives this process. Then waits up to 5 s
+    /// for the keeper threads, and flushes the commands' output.
     ///
     /// This can block the thread, so call it only at exit, when no lease needs renewing.
     pub async fn settle(&self) {
-        let groups = std::mem::take(&mut lock(&self.shared.registry).groups);
-        for group in groups {
-            self.kill(&group, None).await;
+        let families = std::mem::take(&mut lock(&self.shared.registry).families);
+        for family in families {
+            self.kill(&family, None).await;
         }
         timeout(KEEPER_TIMEOUT, self.shared.keepers.closed()).await.ok();
         output::flush();
     }
 
-    /// Blocks until a group that was sent KILL is gone, but not longer than `max_wait`.
-    pub(super) fn reap_killed(&self, group: &Group, max_wait: Duration) {
+    /// Kills a family, and blocks until it is gone and reaped, but not much longer than `max_wait`.
+    pub(super) fn kill_and_reap(&self, family: &Family, max_wait: Duration) {
         let until = BootClock.now().after(max_wait);
         loop {
-            let is_empty = self.reap(group);
-            if is_empty || BootClock.now() >= until {
+            family.kill();
+            self.reap(family);
+            if family.was_seen_gone() || BootClock.now() >= until {
                 return;
             }
             std::thread::sleep(MIN_POLL_INTERVAL);
         }
     }
 
-    /// Reaps the members of a group that have exited. Returns whether it is empty.
-    fn reap(&self, group: &Group) -> bool {
+    /// Reaps the members that have exited. Returns whether the command's own group is empty.
+    fn reap(&self, family: &Family) -> bool {
+        // A sweep would come too late for the terminal, which is not taken from a group that still exists.
+        for pid in family.take_zombies() {
+            self.shared.collect(|| waitpid(Some(pid), WAIT_OPTIONS));
+        }
+        let group = family.group();
         if !group.is_gone() {
             self.shared.collect(|| waitpgid(group.id(), WAIT_OPTIONS));
         }
         group.is_gone()
     }
 
-    /// Waits until the group is empty or has only zombies. It checks after each reaping, and also
-    /// periodically: we get no CHLD for a member whose parent is outside of the group.
-    async fn poll_until_gone(
-        &self,
-        group: &Arc<Group>,
-        keeper: Option<&Keeper>,
-        mut before_check: impl FnMut(),
-    ) {
+    /// Waits until no member of the family is alive. It checks after each reaping, and also periodically: we
+    /// get no CHLD for a member whose parent is another process.
+    async fn poll_until_gone(&self, family: &Arc<Family>, keeper: Option<&Keeper>, sends_kill: bool) {
         let mut pause = MIN_POLL_INTERVAL;
-        loop {
+        while !family.was_seen_gone() {
             let reaped = self.shared.reaped.notified();
-            before_check();
-            let is_empty = self.reap(group);
-            if is_empty {
-                return;
+            if sends_kill {
+                // The group does not wait for the keeper thread, which may be busy.
+                family.group().signal(Signal::KILL);
+                search(family, keeper, Family::kill).await;
             }
-            // The search for zombies reads all of `/proc`, so it is only done for a group that lingers.
-            if pause >= MAX_POLL_INTERVAL && self.has_only_zombies(group.clone(), keeper).await {
-                return;
+            // A search is slow, so it is only done once the group is empty, or if it lingers as zombies do.
+            let may_be_gone = self.reap(family) || pause >= MAX_POLL_INTERVAL;
+            if may_be_gone && search(family, keeper, Family::is_gone).await {
+                break;
             }
             timeout(pause, reaped).await.ok();
             pause = (pause * 2).min(MAX_POLL_INTERVAL);
         }
+        self.reap(family);
     }
+}
 
-    /// Returns whether the leader was reaped, and all other members are zombies. Blocks if there is no
-    /// keeper thread.
-    async fn has_only_zombies(&self, group: Arc<Group>, keeper: Option<&Keeper>) -> bool {
-        let is_leader_unreaped = lock(&self.shared.registry).states.contains_key(&group.id());
-        if is_leader_unreaped {
-            return false;
-        }
-        match keeper {
-            Some(keeper) => keeper.call(move || group.has_only_zombies()).await,
-            None => group.has_only_zombies(),
-        }
+/// Searches for the members of a family on its keeper thread. Without one, this blocks.
+async fn search<T: Send + 'static>(
+    family: &Arc<Family>,
+    keeper: Option<&Keeper>,
+    job: fn(&Family) -> T,
+) -> T {
+    let family = family.clone();
+    match keeper {
+        Some(keeper) => keeper.call(move || job(&family)).await,
+        None => job(&family),
     }
 }
 

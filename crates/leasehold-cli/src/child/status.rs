@@ -9,7 +9,7 @@ const SIGNAL_BASE: u8 = 128;
 /// The statuses by which a shell reports the standard signals, 1 to 31.
 const SIGNAL_STATUSES: RangeInclusive<u8> = 129..=159;
 
-/// How the command itself ended, whatever happened to the rest of its group.
+/// How the command itself ended, whatever happened to the rest of its family.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ChildStatus {
     /// The command exited with this status.

@@ -6,7 +6,7 @@ use std::time::Duration;
 /// How the health of a command is checked.
 #[derive(Debug, clap::Args)]
 pub struct HealthOptions {
-    /// A shell command that checks the command's health. If it fails or hangs, the command is ended and the lease released.
+    /// A shell command that checks the command's health. If it keeps failing or hanging, the command is ended and the lease released.
     #[arg(long, alias = "pulse-cmd", value_name = "CMD")]
     pub health_cmd: Option<String>,
 
@@ -18,7 +18,7 @@ pub struct HealthOptions {
     #[arg(long, value_name = "DUR", value_parser = duration::of_job, allow_hyphen_values = true)]
     pub health_timeout: Option<Duration>,
 
-    /// How many checks in a row must fail before the command is ended [default: 1].
+    /// How many checks in a row must fail before the command is ended [default: 3].
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..), allow_negative_numbers = true)]
     pub health_retries: Option<u32>,
 

@@ -14,6 +14,9 @@ use leasehold::{Term, store::Timing};
 use std::{path::Path, sync::LazyLock, time::Duration};
 use tokio::time::{Instant, sleep, timeout};
 
+/// The default of `--health-retries`, as in Docker. One slow check must not end a healthy daemon.
+const DEFAULT_RETRIES: u32 = 3;
+
 /// A health check command, with its timing and failure threshold.
 #[derive(Debug, Clone)]
 pub(crate) struct HealthCheck {
@@ -28,15 +31,14 @@ pub(crate) struct HealthCheck {
 }
 
 impl HealthCheck {
-    /// Builds the check, if `--health-cmd` is given. The defaults differ from Docker's to stay compatible
-    /// with earlier releases: the first failure counts, and the times follow the ttl.
+    /// Builds the check, if `--health-cmd` is given. Unlike in Docker, the default times follow the ttl.
     pub(crate) fn new(options: &HealthOptions, timing: &Timing) -> Result<Option<Self>, Exit> {
         let Some(script) = &options.health_cmd else { return Ok(None) };
         Ok(Some(Self {
             command: health_command(script)?,
             interval: options.health_interval.unwrap_or_else(|| timing.renew_every()),
             timeout: options.health_timeout.unwrap_or_else(|| timing.renew_every()),
-            retries: options.health_retries.unwrap_or(1),
+            retries: options.health_retries.unwrap_or(DEFAULT_RETRIES),
             start_period: options.health_start_period.unwrap_or_default(),
         }))
     }
@@ -172,7 +174,7 @@ struct Checker<'a> {
 }
 
 impl Checker<'_> {
-    /// Runs the health command once, and kills whatever is left of its process group.
+    /// Runs the health command once, and kills whatever it leaves behind.
     async fn check(&mut self) -> Result<(), HealthFailure> {
         let grant = self.term.grant();
         let start = Child::spawn(&self.keeper, self.command.clone(), None, || grant.trusted_until());
@@ -183,8 +185,13 @@ impl Checker<'_> {
             return super::wait_to_be_dropped().await;
         };
 
-        let exit = timeout(self.timeout, child.wait_for_exit()).await;
-        if exit.is_ok() && !self.has_warned && !child.is_gone() {
+        let send_deadlines = child.keep_trusted(|| grant.trusted_until());
+        let exit = tokio::select! {
+            biased;
+            exit = timeout(self.timeout, child.wait_for_exit()) => exit,
+            never = send_deadlines => match never {},
+        };
+        if exit.is_ok() && !self.has_warned && child.has_leftovers().await {
             self.has_warned = true;
             tracing::warn!(
                 lease = %self.term.name(),

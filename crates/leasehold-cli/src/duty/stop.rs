@@ -44,7 +44,7 @@ const LEASE_ENDS: &str = "the lease could not be renewed, and then only --grace 
 const SECOND_SIGNAL: &str = "a second signal has cut its drain short";
 
 impl CommandRunner {
-    /// Ends what is left of the command's process group, and prints a message if that takes KILL. `why` is
+    /// Ends what is left of the command and its descendants, and prints a message if that takes KILL. `why` is
     /// `None` if the command has exited by itself.
     pub(super) async fn end(
         &self,

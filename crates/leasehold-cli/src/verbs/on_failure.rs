@@ -113,7 +113,7 @@ async fn run_with_timeout(command: Order, reaper: &Reaper) -> Result<(), String>
         never = send_deadlines => match never {},
     };
 
-    let has_leftovers = !child.is_gone();
+    let has_leftovers = child.has_leftovers().await;
     child.kill().await;
     match status {
         Ok(status) if has_leftovers => Err(format!(

@@ -7,8 +7,8 @@ use std::{fs::File, path::PathBuf};
 #[test]
 fn the_command_knows_its_lease_and_nothing_of_an_outer_one() {
     let store = Store::new();
-    let mut command = store
-        .run(&["--replica=me"], "env | grep ^LEASEHOLD_ | grep -v -e NOTE_OUT -e OUTER | sort; echo $OTHER");
+    let script = "env | grep ^LEASEHOLD_ | grep -v -e _MARK -e NOTE_OUT -e OUTER | sort; echo $OTHER";
+    let mut command = store.run(&["--replica=me"], script);
     command.env("LEASEHOLD_NAME", "outer").env("LEASEHOLD_NOTE_IN", "/outer/note").env("LEASEHOLD_SLOT", "x");
     command.env("LEASEHOLD_FENCE", "99").env("OTHER", "kept");
     let (code, stdout, stderr) = output(&mut command);

@@ -89,8 +89,9 @@ mod real_deadline {
     fn a_failed_check_gives_the_lease_up(check: &str, why: &str) {
         let store = Store::new();
         let script = "trap 'echo term; exit 0' TERM; echo $$; while :; do sleep 1 & wait; done";
-        let mut running =
-            Running::start(store.run(&[&TIMING[..], &["--health-cmd", check]].concat(), script));
+        let mut running = Running::start(
+            store.run(&[&TIMING[..], &["--health-retries=1", "--health-cmd", check]].concat(), script),
+        );
         let command = running.pid_line();
         running.expect_line("term");
         assert_eq!(running.code(), 76);
@@ -103,7 +104,12 @@ mod real_deadline {
     fn a_check_knows_the_place_of_a_semaphore() {
         let store = Store::new();
         // `--pulse-cmd` is the released name of `--health-cmd`.
-        let options = ["--limit=1", "--ttl=15s", "--pulse-cmd=echo place $LEASEHOLD_PLACE >&2; false"];
+        let options = [
+            "--limit=1",
+            "--ttl=15s",
+            "--health-retries=1",
+            "--pulse-cmd=echo place $LEASEHOLD_PLACE >&2; false",
+        ];
         let mut running = Running::start(store.run(&options, "exec sleep 100"));
         running.expect_error("place 0");
         assert_eq!(running.code(), 76);

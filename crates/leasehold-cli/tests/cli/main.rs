@@ -49,6 +49,7 @@ mod site;
 mod starting;
 mod statuses;
 mod stored;
+mod strays;
 mod streams;
 mod terminal;
 mod traces;

@@ -75,7 +75,8 @@ fn without_a_shell_a_plain_health_command_runs_and_another_is_refused_before_the
         let script = "cp /bin/sleep .; mount -t tmpfs none /bin/; exec \"$0\" \"$@\"";
         unshare.args(["--mount", "sh", "-ec", script, env!("CARGO_BIN_EXE_leasehold")]);
         // The first check runs after a third of the ttl.
-        unshare.args(["run", JOB, "--ttl=30s", "--health-cmd", check, "--", "./sleep", "100"]);
+        unshare.args(["run", JOB, "--ttl=30s", "--health-retries=1", "--health-cmd", check]);
+        unshare.args(["--", "./sleep", "100"]);
         exits(unshare.env("LEASEHOLD_STORE", store.url()).current_dir(store.path("")), status, cause);
     }
 }

@@ -246,3 +246,21 @@ fn parent(of: Pid) -> Pid {
     let stat = std::fs::read_to_string(format!("/proc/{}/stat", of.as_raw_pid())).unwrap();
     pid(stat[stat.rfind(')').unwrap() + 1..].split_ascii_whitespace().nth(1).unwrap())
 }
+
+/// The shell has given the terminal to the group of its job, and both are killed.
+#[test]
+fn the_jobs_of_an_interactive_shell_end_with_the_lease_and_the_terminal_comes_back() {
+    let store = Store::new();
+    let script = "\"$0\" \"$@\"; echo \"code <$?>\"; read word; echo \"script <$word>\"";
+    let mut pty = Pty::start(&in_shell(script, &store.command("run job -- sh -i")));
+    pty.expect("$ ");
+    pty.press("sh -c 'echo $$ > pid; exec sleep 100'\n");
+    pty.eventually("the job runs", || !store.lines("pid").is_empty());
+    let job = pid(&store.lines("pid")[0]);
+    assert_eq!(pty.foreground(), job);
+    store.ok("release job --force --reason=test");
+    pty.expect("code <76>");
+    assert!(!runs(job));
+    pty.press("mine\n");
+    pty.expect("script <mine>");
+}

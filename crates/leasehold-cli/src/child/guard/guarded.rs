@@ -1,10 +1,10 @@
 //! Tracks the guard process of a command, and replaces it if it is killed.
 //!
-//! The [`Guard`] is a second process that kills the command's group if this process dies or is paused past
+//! The [`Guard`] is a second process that kills the command's family if this process dies or is paused past
 //! the lease's deadline.
 
 use super::{
-    super::{Reaper, group::Group},
+    super::{Reaper, family::Family},
     Guard,
 };
 use leasehold::store::{Moment, sync::lock};
@@ -33,22 +33,22 @@ impl GuardHandle {
         lock(&self.guard).as_ref().is_some_and(|guard| guard.set_deadline(until))
     }
 
-    /// Returns whether the group needs a new guard, because the previous one was killed or could not be
+    /// Returns whether the family needs a new guard, because the previous one was killed or could not be
     /// started.
-    pub(in crate::child) fn is_missing(&self, group: &Group) -> bool {
-        if group.is_gone() {
+    pub(in crate::child) fn is_missing(&self, family: &Family) -> bool {
+        if family.was_seen_gone() {
             return false;
         }
         match lock(&self.guard).as_ref() {
-            // A guard that exited after killing the group has done its job, and is not replaced.
+            // A guard that exited after killing the family has done its job, and is not replaced.
             Some(guard) => guard.is_gone() && !guard.has_killed(),
             None => true,
         }
     }
 
-    /// Tries to start a new guard for `group`, leaving the handle empty on failure. The caller must then send
+    /// Tries to start a new guard for `family`, leaving the handle empty on failure. The caller must then send
     /// the deadline again. This call blocks.
-    pub(in crate::child) fn replace(&self, reaper: &Reaper, group: &Group) {
+    pub(in crate::child) fn replace(&self, reaper: &Reaper, family: &Family) {
         let result = reaper.start_guard(self.scratch.as_deref());
         let mut guard = lock(&self.guard);
         if guard.is_some() {
@@ -61,16 +61,16 @@ impl GuardHandle {
         }
         *guard = result.ok();
         if let Some(guard) = &*guard {
-            guard.set_group(group.id());
+            guard.set_family(family.id());
         }
     }
 
-    /// Returns whether the guard has killed the group.
+    /// Returns whether the guard has killed the family.
     pub(in crate::child) fn has_killed(&self) -> bool {
         lock(&self.guard).as_ref().is_some_and(Guard::has_killed)
     }
 
-    /// Lets the guard exit, because the group is gone.
+    /// Lets the guard exit, because the family is gone.
     pub(in crate::child) fn dismiss(&self) {
         if let Some(guard) = lock(&self.guard).take() {
             guard.dismiss();

@@ -1,22 +1,21 @@
-//! The guard process: it reads deadlines, and kills the group when the last one received has passed.
+//! The guard process: it reads deadlines, and kills the family when the last one received has passed.
 //!
-//! Its parent holds a lease for a command, and sends the command's process group and each new deadline on
-//! standard input. The group is also killed if the parent dies. The [`guard`](super) module has the protocol.
+//! Its parent holds a lease for a command, and sends the command's family and each new deadline on standard
+//! input. The family is also killed if the parent dies. The [`guard`](super) module has the protocol.
 
-use super::super::group::Group;
+use super::super::family::{Family, FamilyId};
 use leasehold::store::{BootClock, Clock, Moment};
 use nix::sys::signal::SigSet;
 use rustix::{
     event::{PollFd, PollFlags, Timespec, poll},
     io::{Errno, read, write},
-    process::{Pid, Signal},
     stdio::{stdin, stdout},
 };
 use std::{path::PathBuf, thread::sleep, time::Duration};
 
-/// The pause between two checks of a killed group.
+/// The pause between two checks of a killed family.
 const CHECK_INTERVAL: Duration = Duration::from_millis(5);
-/// The number of checks before the guard gives up on a group that does not die.
+/// The number of checks before the guard gives up on a family that does not die.
 const MAX_CHECKS: u32 = 2_000;
 
 /// The longest wait without reading the clock. The timeout of `poll` does not count the time of a suspend.
@@ -26,9 +25,9 @@ const MAX_WAIT: Duration = Duration::from_secs(1);
 #[derive(Debug, Default)]
 struct Watchdog {
     /// An incomplete line. It is not parsed yet, because a truncated number would be a wrong deadline or
-    /// group.
+    /// family.
     partial_line: Vec<u8>,
-    group: Option<Pid>,
+    family: Option<FamilyId>,
     deadline: Option<Moment>,
     exit_reason: Option<ExitReason>,
 }
@@ -36,21 +35,21 @@ struct Watchdog {
 /// Why the guard stops reading.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum ExitReason {
-    /// The group is gone.
+    /// The family is gone.
     Dismissed,
     /// The pipe was closed without the empty line.
     ParentGone,
 }
 
-/// Guards the group that is named on standard input. Removes the directory `scratch` if the parent dies.
+/// Guards the family that is named on standard input. Removes the directory `scratch` if the parent dies.
 pub(super) fn run(scratch: Option<PathBuf>) {
     // The guard must outlive its parent, so it blocks all signals.
     SigSet::all().thread_block().ok();
     let mut watchdog = Watchdog::default();
-    if let Some(group) = watchdog.watch() {
+    if let Some(family) = watchdog.watch() {
         // Report the kill first, so that the parent does not take it for the command's own exit.
         write(stdout(), b"!").ok();
-        kill(&Group::new(group));
+        kill(&Family::new(family));
     }
     if let Some(scratch) = scratch
         && watchdog.exit_reason == Some(ExitReason::ParentGone)
@@ -62,10 +61,10 @@ pub(super) fn run(scratch: Option<PathBuf>) {
 
 /// Sends KILL until no member is running, at most [`MAX_CHECKS`] times. One signal may not be enough, because
 /// a member may fork in the meantime.
-fn kill(group: &Group) {
+fn kill(family: &Family) {
     for _ in 0..MAX_CHECKS {
-        group.signal(Signal::KILL);
-        if group.is_gone() || group.has_only_zombies() {
+        family.kill();
+        if family.was_seen_gone() {
             break;
         }
         sleep(CHECK_INTERVAL);
@@ -73,27 +72,27 @@ fn kill(group: &Group) {
 }
 
 impl Watchdog {
-    /// Blocks until the group must be killed, and returns its id. Returns `None` if there is nothing to kill.
-    fn watch(&mut self) -> Option<Pid> {
+    /// Blocks until the family must be killed, and returns its id. Returns `None` if there is nothing to kill.
+    fn watch(&mut self) -> Option<FamilyId> {
         loop {
             let wait = self.poll_timeout(BootClock.now());
             let was_ready = self.poll_input(wait);
             match self.exit_reason {
                 Some(ExitReason::Dismissed) => return None,
-                Some(ExitReason::ParentGone) => return self.group,
+                Some(ExitReason::ParentGone) => return self.family,
                 None => {}
             }
             // Kill only if the pipe has no newer deadline, because the guard itself may have been paused.
             if wait == Some(Duration::ZERO) && !was_ready {
-                return self.group;
+                return self.family;
             }
         }
     }
 
-    /// Returns how long to wait for input: zero if the deadline has passed, `None` without a group or a
+    /// Returns how long to wait for input: zero if the deadline has passed, `None` without a family or a
     /// deadline.
     fn poll_timeout(&self, now: Moment) -> Option<Duration> {
-        self.group?;
+        self.family?;
         Some(self.deadline?.since(now).min(MAX_WAIT))
     }
 
@@ -137,14 +136,7 @@ impl Watchdog {
         let Ok(line) = std::str::from_utf8(line) else { return };
         match line.split_once(' ') {
             None if line.is_empty() => self.exit_reason = Some(ExitReason::Dismissed),
-            Some(("group", id)) => {
-                // Group 1 would mean all processes; see kill(2).
-                if let Ok(id) = id.parse::<i32>()
-                    && id > 1
-                {
-                    self.group = Pid::from_raw(id);
-                }
-            }
+            Some(("family", id)) => self.family = FamilyId::parse(id).or(self.family),
             Some(("until", nanos)) => {
                 if let Ok(nanos) = nanos.parse() {
                     self.deadline = Some(Moment::from_nanos(nanos));
@@ -158,10 +150,12 @@ impl Watchdog {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::child::mark::Mark;
 
     fn watchdog_with_input(chunks: &[&str]) -> Watchdog {
         let mut watchdog = Watchdog::default();
-        chunks.iter().for_each(|chunk| watchdog.feed(chunk.as_bytes()));
+        let mark = Mark::random().to_string();
+        chunks.iter().for_each(|chunk| watchdog.feed(chunk.replace("MARK", &mark).as_bytes()));
         watchdog
     }
 
@@ -169,19 +163,20 @@ mod tests {
 
     #[test]
     fn uses_last_deadline_received() {
-        let watchdog = watchdog_with_input(&["until 1100000000\ngroup 7\n"]);
+        let watchdog = watchdog_with_input(&["until 1100000000\nfamily 7 5 MARK\n"]);
         assert_eq!(watchdog.poll_timeout(NOW), Some(Duration::from_millis(100)));
-        let watchdog = watchdog_with_input(&["until 1100000000\ngroup 7\nun", "til 12000", "00000\n"]);
+        let watchdog =
+            watchdog_with_input(&["until 1100000000\nfamily 7 5 MARK\nun", "til 12000", "00000\n"]);
         assert_eq!(watchdog.poll_timeout(NOW), Some(Duration::from_millis(200)));
-        let watchdog = watchdog_with_input(&["until 1200000000\ngroup 7\n", "until 0\n"]);
+        let watchdog = watchdog_with_input(&["until 1200000000\nfamily 7 5 MARK\n", "until 0\n"]);
         assert_eq!(watchdog.poll_timeout(NOW), Some(Duration::ZERO), "a deadline can move backwards");
     }
 
     #[test]
-    fn without_a_group_or_a_deadline_it_only_waits_for_input() {
+    fn without_a_family_or_a_deadline_it_only_waits_for_input() {
         assert_eq!(watchdog_with_input(&["until 5\n"]).poll_timeout(NOW), None, "nobody to be killed yet");
         assert_eq!(
-            watchdog_with_input(&["group 7\n"]).poll_timeout(NOW),
+            watchdog_with_input(&["family 7 5 MARK\n"]).poll_timeout(NOW),
             None,
             "as for a command without a lease"
         );
@@ -190,7 +185,7 @@ mod tests {
     #[test]
     fn poll_timeout_is_capped() {
         assert_eq!(
-            watchdog_with_input(&["group 7\nuntil 999999999999999999\n"]).poll_timeout(NOW),
+            watchdog_with_input(&["family 7 5 MARK\nuntil 999999999999999999\n"]).poll_timeout(NOW),
             Some(MAX_WAIT)
         );
     }
@@ -198,21 +193,25 @@ mod tests {
     #[test]
     fn ignores_partial_and_malformed_lines() {
         let mut watchdog = watchdog_with_input(&[
-            "group 71\nuntil 1100000000\n",
-            "until soon\nuntil -1\nuntil 99999999999999999999999\ngroup 0\ngroup 1\ngroup -9\ngroup\nwhat\n",
-            "until 9 9\n \ngroup 7",
+            "family 71 5 MARK\nuntil 1100000000\n",
+            "until soon\nuntil -1\nuntil 99999999999999999999999\n",
+            "family 0 5 MARK\nfamily 1 5 MARK\nfamily -9 5 MARK\nfamily 7\nwhat\n",
+            "until 9 9\n \nfamily 7 5 MARK",
         ]);
-        assert_eq!(watchdog.group, Pid::from_raw(71));
+        assert_eq!(watchdog.family.unwrap().leader.as_raw_pid(), 71);
         assert_eq!(
             (watchdog.poll_timeout(NOW), watchdog.exit_reason),
             (Some(Duration::from_millis(100)), None)
         );
         watchdog.feed(b"\xff\xfe\n");
-        assert_eq!(watchdog.group, Pid::from_raw(71), "a line with invalid UTF-8 is ignored");
+        assert_eq!(watchdog.family.unwrap().leader.as_raw_pid(), 71, "a line with invalid UTF-8 is ignored");
     }
 
     #[test]
     fn an_empty_line_ends_the_watchdog() {
-        assert_eq!(watchdog_with_input(&["group 7\n", "\n"]).exit_reason, Some(ExitReason::Dismissed));
+        assert_eq!(
+            watchdog_with_input(&["family 7 5 MARK\n", "\n"]).exit_reason,
+            Some(ExitReason::Dismissed)
+        );
     }
 }

@@ -18,11 +18,11 @@ fn until_unhealthy(check: &str, options: &[&str]) -> (usize, String) {
 }
 
 #[test]
-fn by_default_the_first_failure_counts_and_the_message_names_the_option_that_helps() {
+fn by_default_the_third_failure_counts_and_the_message_names_the_option_that_helps() {
     let (checks, said) = until_unhealthy("false", &[]);
-    assert!(checks == 1 && said.contains("--health-start-period"), "{checks}: {said}");
+    assert!(checks == 3 && said.contains("--health-start-period"), "{checks}: {said}");
     let (checks, said) = until_unhealthy("[ $n = 1 ]", &[]);
-    assert!(checks == 2 && said.contains("--health-retries"), "{checks}: {said}");
+    assert!(checks == 4 && said.contains("--health-retries"), "{checks}: {said}");
 }
 
 #[test]
@@ -34,9 +34,9 @@ fn only_failures_in_a_row_count() {
 
 #[test]
 fn the_start_period_ends_with_the_first_success_or_with_its_time() {
-    let (checks, said) = until_unhealthy("[ $n = 5 ]", &["--health-start-period=1h"]);
+    let (checks, said) = until_unhealthy("[ $n = 5 ]", &["--health-start-period=1h", "--health-retries=1"]);
     assert_eq!((checks, said.lines().count()), (6, 1), "{said}");
-    let (checks, said) = until_unhealthy("false", &["--health-start-period=0s"]);
+    let (checks, said) = until_unhealthy("false", &["--health-start-period=0s", "--health-retries=1"]);
     assert_eq!(checks, 1, "{said}");
     let (_, said) = until_unhealthy("false", &["--health-start-period=100ms"]);
     assert!(said.contains("no check has succeeded"), "{said}");
