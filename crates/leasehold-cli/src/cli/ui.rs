@@ -33,7 +33,7 @@ pub struct Ui {
 fn parse_loopback_address(text: &str) -> Result<SocketAddr, &'static str> {
     match text.parse::<SocketAddr>() {
         Ok(address) if address.ip().is_loopback() => Ok(address),
-        Ok(_) => Err("the console has no login, so it listens only on loopback: reach it by a port forward"),
+        Ok(_) => Err("the console has no TLS, so it listens only on loopback: reach it by a port forward"),
         Err(_) => Err("write an IP address and a port, such as 127.0.0.1:7420 or [::1]:7420"),
     }
 }

@@ -6,6 +6,7 @@
 mod command;
 mod group_search;
 mod html;
+mod key;
 mod listing;
 mod pages;
 mod palette;
@@ -20,6 +21,7 @@ use crate::{
     signals::Signals,
 };
 use group_search::GroupSearch;
+use key::Key;
 use palette::Palette;
 use sources::Sources;
 use std::sync::Arc;
@@ -27,6 +29,7 @@ use tokio::net::TcpListener;
 
 /// The state shared by all request handlers.
 struct Console {
+    key: Key,
     sources: Sources,
     trace_url: Option<TraceUrl>,
     group_search: GroupSearch,
@@ -36,7 +39,7 @@ struct Console {
 /// Serves the console until a termination signal arrives.
 pub(super) async fn ui(Ui { listen, trace_url, timeout, at }: Ui, common: Common) -> Result<Exit, Exit> {
     let database = at.database.filter(|url| !url.is_empty());
-    // If only a database is given, the default store would be the wrong one, so none is used.
+    // A database is enough. Without one, a missing store is refused.
     let has_store = common.store.is_some() || database.is_none();
     let store = if has_store { Some(session::store_url(common.store)?) } else { None };
 
@@ -53,9 +56,12 @@ pub(super) async fn ui(Ui { listen, trace_url, timeout, at }: Ui, common: Common
         sources.check_addresses().await.map_err(|why| fail(Exit::Usage, why))?;
         let group_search = GroupSearch::default();
         let palette = Palette::default();
-        let router = server::router(Arc::new(Console { sources, trace_url, group_search, palette }));
-        // A failed write is ignored, because the console works without this message.
-        say::out(&format!("the console is at http://{address}/\n")).ok();
+        let key =
+            Key::random().map_err(|error| fail(Exit::Internal, format!("cannot make a key: {error}")))?;
+        let url = format!("http://{address}{}", key.home());
+        let router = server::router(Arc::new(Console { key, sources, trace_url, group_search, palette }));
+        say::out(&format!("the console is at {url}\n"))
+            .map_err(|_| fail(Exit::Internal, "cannot print the URL, which has the key".into()))?;
         axum::serve(listener, router).await.map_err(|error| fail(Exit::Internal, error.to_string()))
     };
     tokio::select! {

@@ -4,6 +4,7 @@ mod browser;
 mod chromium;
 mod entities;
 mod incident;
+mod key;
 mod leases;
 mod limits;
 mod outages;
@@ -24,6 +25,7 @@ const HOSTILE: &str = r#""'><img src=x onerror=alert(1)>&amp;"#;
 struct Console {
     process: Running,
     address: String,
+    key: String,
 }
 
 #[derive(Debug)]
@@ -43,8 +45,18 @@ impl Console {
         command
             .args((!options.iter().any(|option| option.starts_with("--timeout"))).then_some("--timeout=60s"));
         let process = Running::start(command);
-        let address = process.line().split('/').nth(2).unwrap().to_owned();
-        Self { process, address }
+        let line = process.line();
+        let part = |index| line.split('/').nth(index).unwrap().to_owned();
+        Self { process, address: part(2), key: part(3) }
+    }
+
+    /// The target of a request for a page, or for a link on one.
+    fn target(&self, path: &str) -> String {
+        format!("/{}{}", self.key, path.trim_start_matches('.'))
+    }
+
+    fn url(&self, path: &str) -> String {
+        format!("http://{}{}", self.address, self.target(path))
     }
 
     fn send(&self, head: &str) -> Answer {
@@ -63,7 +75,7 @@ impl Console {
     }
 
     fn get(&self, path: &str) -> Answer {
-        self.send(&format!("GET {path} HTTP/1.1\r\nHost: {}", self.address))
+        self.send(&format!("GET {} HTTP/1.1\r\nHost: {}", self.target(path), self.address))
     }
 
     /// Waits until a page has this status and text.

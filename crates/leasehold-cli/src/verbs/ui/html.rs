@@ -99,12 +99,12 @@ impl Page {
                     meta name="viewport" content="width=device-width, initial-scale=1";
                     title { (self.category) " " (self.name) " · leasehold" }
                     link rel="icon" href="data:,";
-                    link rel="stylesheet" href="/console.css";
-                    script src="/console.js" defer {}
+                    link rel="stylesheet" href="./console.css";
+                    script src="./console.js" defer {}
                 }
                 body {
                     header {
-                        a.home href="/" { "leasehold" }
+                        a.home href="./" { "leasehold" }
                         @if let Some(store) = &sources.store { span { "store " code { (store.shown()) } } }
                         @if let Some(database) = &sources.database {
                             span { "database " code { (database.shown()) } }
@@ -147,11 +147,11 @@ pub(super) fn damaged(errors: &[String]) -> Markup {
     }
 }
 
-/// Builds a URL, leaving out empty parameters. Names go into the query, because a browser would rewrite a
-/// path that has the key `..`.
+/// Builds a URL, leaving out empty parameters. It is relative, so that it keeps the console's key. Names go
+/// into the query, because a browser would rewrite a path that has the key `..`.
 pub(super) fn href(path: &str, parameters: &[(&str, &str)]) -> String {
     let pairs = parameters.iter().filter(|(_, value)| !value.is_empty());
-    format!("{path}?{}", url::form_urlencoded::Serializer::new(String::new()).extend_pairs(pairs).finish())
+    format!(".{path}?{}", url::form_urlencoded::Serializer::new(String::new()).extend_pairs(pairs).finish())
 }
 
 /// Renders a link to the page of a lease, a group, a schedule or a kind.
@@ -228,7 +228,7 @@ pub(super) fn duration(ms: u64) -> String {
 pub(super) fn key_filter(path: &str, parameters: &[(&str, &str)], prefix: &str) -> Markup {
     html! {
         div.filter {
-            form role="search" action=(path) {
+            form role="search" action={ "." (path) } {
                 @for (name, value) in parameters { input type="hidden" name=(name) value=(value); }
                 label { "Keys that begin with " input name="prefix" value=(prefix); }
                 button { "Filter" }

@@ -1,4 +1,5 @@
-//! The console's HTTP server: its routes, the check of the `Host` header, and the security headers.
+//! The console's HTTP server: its routes, the checks of the `Host` header and of the key, and the
+//! security headers.
 
 use super::{
     Console,
@@ -10,7 +11,7 @@ use axum::{
     Router,
     extract::{Request, State},
     http::{HeaderMap, HeaderValue, Method, StatusCode, Uri, header, uri::Authority},
-    response::{Html, IntoResponse, Response},
+    response::{Html, IntoResponse, Redirect, Response},
 };
 use std::{net::IpAddr, sync::Arc};
 
@@ -23,7 +24,7 @@ const SECURITY_HEADERS: [(&str, &str); 5] = [
     ),
     ("cache-control", "no-store"),
     ("cross-origin-resource-policy", "same-origin"),
-    // Page URLs contain the keys of entities, which must not leak to a linked trace viewer.
+    // Page URLs contain the console's key and those of entities, which must not leak to a trace viewer.
     ("referrer-policy", "no-referrer"),
     ("x-content-type-options", "nosniff"),
 ];
@@ -54,12 +55,18 @@ async fn handle_request(State(console): State<Arc<Console>>, request: Request) -
     response
 }
 
-/// Returns the static asset or the page at `uri`.
+/// Returns the static asset or the page at `uri`, if its path begins with the key.
 async fn route(console: &Arc<Console>, uri: &Uri) -> Response {
+    let Some(path) = console.key.strip_from(uri.path()) else {
+        let advice = "Open the whole URL that `leasehold ui` has printed. Its key is new at each start.\n";
+        return (StatusCode::FORBIDDEN, advice).into_response();
+    };
     let asset =
         |content_type, text: &'static str| ([(header::CONTENT_TYPE, content_type)], text).into_response();
     let query = Query::parse(uri.query().unwrap_or_default());
-    let page = match (uri.path(), &query) {
+    let page = match (path, &query) {
+        // Without the last slash, relative links would lose the key.
+        ("", _) => return Redirect::temporary(&console.key.home()).into_response(),
         ("/console.css", _) => return asset("text/css; charset=utf-8", include_str!("console.css")),
         ("/console.js", _) => return asset("text/javascript; charset=utf-8", include_str!("console.js")),
         (_, Err(problem)) => Err(problem.clone()),

@@ -21,7 +21,7 @@ fn extended_a_browser_follows_a_crash_and_reaches_a_repair() {
     }
     store.ok("slot nightly --at=2026-03-01T02:00Z -- true");
     let mut console = Console::start(&["--store", &store.url(), "--database", &store.url()]);
-    let origin = format!("http://{}/", console.address);
+    let origin = console.url("/");
     browser.call("Page.navigate", json!({ "url": origin }));
     browser.wait_for_text("nightly");
 
@@ -45,7 +45,7 @@ fn extended_a_browser_follows_a_crash_and_reaches_a_repair() {
     browser.screenshot("stale");
 
     let absent = Console::start(&["--store", &Store::new().url(), "--database", &store.url()]);
-    browser.call("Page.navigate", json!({ "url": format!("http://{}/", absent.address) }));
+    browser.call("Page.navigate", json!({ "url": absent.url("/") }));
     browser.wait_for_text("Unavailable");
     browser.screenshot("outage");
 }
@@ -69,7 +69,7 @@ fn extended_an_incident_with_1000_keys_fits_a_desktop_and_a_phone() {
     // A table can scroll by itself, so the width of the page would not tell.
     let nothing_is_hidden = "[...document.querySelectorAll('th, td, dd, button')].every((it) => it.getBoundingClientRect().right <= innerWidth)";
     for (name, path, text) in pages {
-        browser.call("Page.navigate", json!({ "url": format!("http://{}{path}", console.address) }));
+        browser.call("Page.navigate", json!({ "url": console.url(path) }));
         browser.wait_for_text(text);
         for (width, height) in [(1280, 1000), (390, 1200)] {
             browser.set_size(width, height);
@@ -128,4 +128,26 @@ fn the_keyboard_reaches_a_command(browser: &mut Chromium) {
     assert_eq!(browser.evaluate("document.documentElement.scrollWidth"), 400);
     browser.screenshot("narrow");
     browser.set_size(1200, 800);
+}
+
+/// The viewer is on another port of the same host, to which a browser would send the console's cookies.
+#[test]
+#[ignore = "needs Chromium"]
+fn extended_a_browser_keeps_the_key_from_a_trace_viewer_and_from_another_console() {
+    let (mut browser, store) = (Chromium::start(), Store::new());
+    store.ok("run private -- true");
+    let (viewer, requests) = crate::web::server(|_| (200, "the trace".into()));
+    let consoles = [(); 2].map(|()| Console::start(&["--store", &store.url()]));
+    for console in [&consoles[0], &consoles[1], &consoles[0]] {
+        browser.call("Page.navigate", json!({ "url": console.url("/") }));
+        browser.wait_for_text("Overview");
+        browser.activate("private");
+        browser.wait_for_text("Lease private");
+    }
+    // This has no `rel="noreferrer"`, so only the page's policy protects the key.
+    browser.evaluate(&format!("location.href = 'http://{viewer}/trace/1'"));
+    browser.wait_for_text("the trace");
+    assert_eq!(browser.evaluate("document.referrer"), "");
+    let head = requests.recv().unwrap().to_lowercase();
+    assert!(!head.contains("cookie") && !head.contains("referer"), "{head}");
 }

@@ -68,7 +68,8 @@ fn a_page_waits_for_a_slow_statement_and_holds_up_no_other() {
         server.sql(&sql) == "t"
     };
     let mut slow = TcpStream::connect(&console.address).unwrap();
-    slow.write_all(b"GET /kind?name=order HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n").unwrap();
+    let target = console.target("/kind?name=order");
+    write!(slow, "GET {target} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n").unwrap();
     eventually("the list of keys waits", || has_waited("0"));
     console.get("/").has(200, &["order orders 0"]);
     eventually("it outlasts the default of `response_timeout`", || has_waited("5.5 s"));

@@ -28,7 +28,7 @@ fn only_reads_that_name_a_loopback_host_are_answered() {
     let store = Store::new();
     store.ok("run private -- true");
     let mut console = Console::start(&["--store", &store.url()]);
-    let get = |host: &str| console.send(&format!("GET / HTTP/1.1\r\nHost: {host}"));
+    let get = |host: &str| console.send(&format!("GET {} HTTP/1.1\r\nHost: {host}", console.target("/")));
     for host in ["localhost", "LOCALHOST:1", "127.0.0.1:9999", "[::1]:80"] {
         assert!(get(host).has(200, &["private"]).head.contains("default-src 'none'"));
     }

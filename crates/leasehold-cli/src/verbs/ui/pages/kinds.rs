@@ -204,7 +204,7 @@ fn stuck_keys(kind: &str, prefix: &str, order: &str, stuck: &StuckKeys) -> Marku
 /// Renders one page of keys. `keys` has one more than [`MAX_KEYS`] if another page follows.
 fn key_list(kind: &str, prefix: &str, keys: &[String]) -> Markup {
     html! {
-        form action="/entity" {
+        form action="./entity" {
             input type="hidden" name="kind" value=(kind);
             label { "Key " input name="key" required; }
             button { "Open" }

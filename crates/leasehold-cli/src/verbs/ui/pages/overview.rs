@@ -28,11 +28,11 @@ pub(in crate::verbs::ui) async fn page(console: &Arc<Console>, query: &Query) ->
     );
 
     page.add(html! {
-        form role="search" action="/" {
+        form role="search" action="./" {
             label { "Names and keys that begin with " input name="prefix" value=(prefix); }
             button { "Filter" }
         }
-        @if is_filtered { p { "Other names are left out. " a href="/" { "Show all" } } }
+        @if is_filtered { p { "Other names are left out. " a href="./" { "Show all" } } }
     });
     if let Some(key_matches) = &key_matches {
         page.add_section("Keys", key_matches, |key_matches| keys::summary(key_matches, prefix));
