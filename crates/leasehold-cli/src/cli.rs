@@ -65,10 +65,9 @@ pub struct Cli {
 #[derive(Debug, clap::Args)]
 #[command(next_help_heading = "Global options")]
 pub struct Common {
-    /// The store that keeps the leases, as `sqlite:PATH` or another store's URL [default: a SQLite file in the state
-    /// directory of the user].
+    /// The store that keeps the leases, as `sqlite:PATH` or another store's URL. There is no default.
     ///
-    /// An empty LEASEHOLD_STORE is refused. A missing SQLite file is read as an empty store, and is created
+    /// A missing SQLite file is read as an empty store, and is created
     /// only by `doctor`, `fence raise` and the commands that compete for leases. Every command that opens the
     /// store, except `crontab --check`, follows SQLite's mode=rwc and PostgreSQL's migrate=true, and creates
     /// a missing ZooKeeper chroot.

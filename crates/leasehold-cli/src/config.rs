@@ -1,4 +1,4 @@
-//! The default store and replica id, and the handling of store addresses.
+//! The default replica id, and the handling of store addresses.
 
 mod redact;
 
@@ -17,7 +17,8 @@ use std::{
 /// Where the state of a host's services lives, for root and for processes without a home.
 const SYSTEM_STATE_DIR: &str = "/var/lib";
 
-/// Returns the URL of the default store: a SQLite file in the state directory of the user.
+/// Returns the URL that is suggested if no store is given: a SQLite file in the state directory of the user.
+/// It is no default, because each host would then run the job under a lease of its own.
 ///
 /// The first of these paths that applies is used:
 ///
@@ -26,7 +27,7 @@ const SYSTEM_STATE_DIR: &str = "/var/lib";
 ///   systemd may start a process without one.
 /// * `/var/lib/leasehold/leases.db`.
 #[must_use]
-pub fn default_store() -> String {
+pub fn local_store() -> String {
     let is_root = rustix::process::geteuid().is_root();
     let dir = state_dir(is_root, env::var_os("XDG_STATE_HOME"), env::var_os("HOME"));
     format!("sqlite:{}", percent_encode(&dir.join("leasehold/leases.db")))

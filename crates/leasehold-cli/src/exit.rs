@@ -188,7 +188,7 @@ Exit status:
    64  wrong usage
    69  the store could not be reached; the message says if the lease may still be handed over
    70  internal error
-   78  aborted: the old leader still leads, or another replica than --to leads
+   78  aborted: the old leader still leads
    79  the lease is free, was taken over, or its successor has not started";
 
 /// The "Exit status" help section for the subcommands that change the store.

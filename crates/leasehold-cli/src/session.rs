@@ -208,14 +208,12 @@ impl Session {
     }
 }
 
-/// Returns `address` with its paths made absolute. If it is `None`, prints a notice and returns the default
-/// store. An empty or `memory:` address is reported as a usage error.
+/// Returns `address` with its paths made absolute. A missing, empty or `memory:` address is reported as a
+/// usage error.
 pub(crate) fn store_url(address: Option<String>) -> Result<String, Exit> {
     match address {
         Some(url) if url.is_empty() => {
-            say::note(
-                "the store's address is empty: check where LEASEHOLD_STORE or --store is set, or set neither",
-            );
+            say::note("the store's address is empty: check where LEASEHOLD_STORE or --store is set");
             Err(Exit::Usage)
         }
         Some(url) if url.starts_with("memory:") => {
@@ -227,12 +225,12 @@ pub(crate) fn store_url(address: Option<String>) -> Result<String, Exit> {
         }
         Some(url) => Ok(config::anchored(&url)),
         None => {
-            let url = config::default_store();
             say::note(format_args!(
-                "no store given: using {url}, which other hosts cannot see (set LEASEHOLD_STORE or \
-                 --store to the store that all replicas share, or to this one)"
+                "no store is given: set LEASEHOLD_STORE or --store to the store that all hosts share \
+                 (cron and sudo do not pass your variables on); for this host alone, add --store {}",
+                config::local_store()
             ));
-            Ok(url)
+            Err(Exit::Usage)
         }
     }
 }

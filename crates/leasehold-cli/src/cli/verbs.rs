@@ -28,13 +28,18 @@ use std::{convert::Infallible, ffi::OsString, time::Duration};
 pub enum Verb {
     /// Run a command while holding the lease, and exit with its status.
     ///
-    /// The command runs in its own process group, with the standard streams and the terminal of leasehold. Signals go to
-    /// the whole group. When the command exits, processes that are left in the group get TERM and, after the grace, KILL.
-    /// The lease is released only after all of them have ended. If renewals fail, the group gets TERM early enough to use
-    /// the grace, and KILL before another replica can get the lease. If leasehold is killed, the group is killed too.
+    /// The command runs in its own process group, with the standard streams and the terminal of leasehold. INT and TERM go
+    /// to the command and all that it has started, and other signals to its group. When the command exits, the processes
+    /// that it has left get TERM and, after the grace, KILL. The lease is released only after all of them have ended. If
+    /// renewals fail, they get TERM early enough to use the grace, and KILL before another replica can get the lease. If
+    /// leasehold is killed, they are killed too.
     ///
-    /// leasehold cannot end processes that leave the group: a daemon, `setsid`, `docker run -d`, `systemctl start`. They
-    /// keep running without the lease, so run them in the foreground.
+    /// leasehold cannot end processes outside of the command's session: a daemon, `setsid`, `docker run -d`, `systemctl
+    /// start`. They keep running without the lease, so run them in the foreground.
+    ///
+    /// Processes in other groups, as under `timeout`, are recognised by a number in LEASEHOLD_MARK and in their soft limit
+    /// of file locks (`ulimit -x`), which Linux does not enforce. One that has lost both, as under `sudo`, is found only
+    /// while its parent lives. Outside of Linux, only the command's own group is ended.
     ///
     /// If a leasehold within the command asks for a lease, or a lock of `fence check`, that a command above
     /// it holds, it exits with 75 and does not wait for itself. Otherwise it replaces the variables below for
@@ -53,7 +58,7 @@ pub enum Verb {
     /// TERM and INT end the command (TERM, the grace, KILL; a second INT is KILL), release the lease and exit with 0. With
     /// `--drain`, the command may take longer. Other signals go to the command's process group. When the command exits,
     /// leasehold releases the lease and competes for it again, after a pause that grows if this happens often. leasehold
-    /// cannot end processes that leave the group (a daemon, `docker run -d`).
+    /// cannot end processes that leave the session (a daemon, `docker run -d`).
     ///
     /// A replica that is waiting for the lease ignores HUP.
     #[command(after_help = exit::ELECT_HELP, after_long_help = long_help(exit::ELECT_HELP))]
@@ -125,8 +130,7 @@ pub enum Verb {
     /// With --json, a group is one object with `group`, `count`, `vacant` and `replicas`, each of which has
     /// `replica`, `state`, `weight` and `shards`. Without a name, each shard also has its own line as a
     /// lease. Where they apply, a member has `load` or `"balance_by_load":false`, `loads` has the load of
-    /// each shard, and `paused` lists `shard`, `crashes` and the pause's whole length `pause_ms`. A joining
-    /// replica has the state `quarantined` and `"joining":true`.
+    /// each shard, and `paused` lists `shard`, `crashes` and the pause's whole length `pause_ms`.
     ///
     /// A large store is printed in pages of about 1,000 names. After the first page, a column may widen, and
     /// the order is not strictly by name. If a page cannot be read, the status is 69. With a name, the whole
@@ -140,6 +144,9 @@ pub enum Verb {
     ///
     /// It shows the leases, groups and schedules of the store, and the entities of the database. Either may be left out. It
     /// changes and creates nothing: for a repair, it shows the command to copy.
+    ///
+    /// It prints its URL on standard output. That URL has a key, which is new at each start, and a request without the key
+    /// is refused. Through a port forward, change only the port.
     ///
     /// Long lists are cut, and keep what needs attention first. A page shows up to 200 leases, 200 schedules,
     /// 50 kinds, 100 keys, 50 turns of a history, 200 rows of shards, and 20 each of causes, stuck keys, dead
@@ -179,7 +186,8 @@ pub enum Verb {
     Handoff(Handoff),
     /// Take a lease from its holder by force. The next holder is told about it.
     ///
-    /// If readers share the lease, all of them lose it, and each notices at its next renewal.
+    /// If readers share the lease, all of them lose it, and each notices at its next renewal. The name of a group of
+    /// shards, or of a semaphore that is in use, gives the status 64: name the lease of one shard or place.
     #[command(after_help = exit::CHANGE_HELP)]
     Release(Release),
     /// Remove leases that were not used for long, and print their names.
@@ -601,6 +609,7 @@ Environment of the command:
   LEASEHOLD_NOTE_IN      a file with the note of the previous term, if there is one
   LEASEHOLD_NOTE_OUT     a file for a note to the next term, of at most 256 KiB (184 KiB on
                          Kubernetes)
+  LEASEHOLD_MARK         a number by which leasehold finds the processes of this command
   LEASEHOLD_OUTER        under nested leases: the outer ones, for leasehold itself
   TRACEPARENT            with --otlp: the trace in which the lease was acquired
   TRACESTATE             the vendors' data of that trace";

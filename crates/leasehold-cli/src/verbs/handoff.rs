@@ -53,7 +53,6 @@ const READS_PER_EXCHANGE: u32 = 25;
 pub(super) async fn handoff(handoff: Handoff, common: Common) -> Result<Exit, Exit> {
     let start = RequestStart { id: HandoffId::random(), at: Instant::now() };
     let (exit, report) = match perform(&handoff, common, start).await {
-        Ok(report) if report.has_other_leader_than(handoff.to.as_ref()) => (Exit::Aborted, report),
         Ok(report) => (report.outcome.exit(), report),
         Err(exit) => {
             let mut report = start.report(Verdict::Unknown, None, None);

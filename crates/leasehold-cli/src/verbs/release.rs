@@ -44,8 +44,8 @@ pub(super) async fn release(release: Release, common: Common) -> Result<Exit, Ex
     Ok(exit)
 }
 
-/// Reports that no replica holds the lease, with a hint if it is reserved or the name is a group or a
-/// semaphore.
+/// Reports that no replica holds the lease, with a hint if it is reserved or an idle semaphore. The name of a
+/// group, or of a semaphore that is in use, is a usage error, because their holders go on.
 async fn report_vacant(name: &LeaseName, session: &Session) -> Exit {
     let hint = match session.handle.inspect(name).await.map(|record| record.state) {
         Ok(LeaseState::Reserved { successor, remaining }) => {
@@ -61,10 +61,9 @@ async fn report_vacant(name: &LeaseName, session: &Session) -> Exit {
             Some(semaphore) if semaphore.is_idle_semaphore() => {
                 format!("; this is {semaphore}")
             }
-            // This exits with 0 for compatibility with existing scripts.
             Some(composite) => {
-                say::out(&format!("nothing was released: {name} is {composite}\n")).ok();
-                return Exit::Done;
+                say::note(format_args!("nothing was released: {name} is {composite}"));
+                return Exit::Usage;
             }
         },
     };

@@ -37,7 +37,7 @@ fn a_verb_for_one_lease_or_schedule_points_to_the_members() {
     let _running = [start("run sem --limit=2"), start("elect grp --shards=1 --settle=1ms")];
     for (name, hint) in [("sem", "sem/place/0 is held"), ("grp", "grp/shard/INDEX")] {
         for (line, expected) in [
-            ("release NAME --force --reason=test", 0),
+            ("release NAME --force --reason=test", 64),
             ("handoff NAME", 79),
             ("pause NAME --reason=test", 64),
             ("resume NAME", 64),

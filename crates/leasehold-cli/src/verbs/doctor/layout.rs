@@ -177,10 +177,12 @@ pub(super) async fn check_old_snapshots(url: &str, affected_work: &str) -> Optio
     Some(Finding { severity: Severity::Warning, code: "old-snapshot", text })
 }
 
-/// Parses `url`, or the address of the default store if `url` is missing or empty. A non-PostgreSQL address
-/// is a usage error.
+/// Parses `url`. A missing or non-PostgreSQL address is a usage error.
 fn parse_config(url: Option<String>) -> Result<Config, Exit> {
-    let url = url.filter(|url| !url.is_empty()).unwrap_or_else(config::default_store);
+    let Some(url) = url.filter(|url| !url.is_empty()) else {
+        say::note("no store is given: --print-sql is for postgres:// stores; name one with --store");
+        return Err(Exit::Usage);
+    };
     let scheme = url.split_once(':').map_or("", |(scheme, _)| scheme);
     if !Config::SCHEMES.contains(&scheme) {
         say::note(format_args!(

@@ -22,19 +22,6 @@ pub(super) struct Report {
     pub(super) may_have_happened: Option<bool>,
 }
 
-impl Report {
-    /// Returns whether the lease was taken over by a replica other than the requested `successor`. Returns
-    /// `false` if no particular successor was requested, or if the new leader is unknown.
-    pub(super) fn has_other_leader_than(&self, successor: Option<&leasehold::ReplicaId>) -> bool {
-        match (&self.news.to, successor) {
-            (Some(leader), Some(successor)) => {
-                self.outcome == Verdict::TakenOver && leader != successor.as_str()
-            }
-            _ => false,
-        }
-    }
-}
-
 /// The outcome of a requested handoff.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "kebab-case")]
@@ -83,7 +70,7 @@ impl Verdict {
         }
     }
 
-    /// Returns the default exit status for this outcome. `Exit::Vacated` means that the old term has ended,
+    /// Returns the exit status for this outcome. `Exit::Vacated` means that the old term has ended,
     /// but the requested successor is not known to be running.
     pub(super) const fn exit(self) -> Exit {
         match self {

@@ -89,7 +89,8 @@ pub(crate) struct Member {
     #[serde(skip)]
     entry: Option<AttemptId>,
     pub(crate) replica: String,
-    /// `active`, `draining`, `quarantined`, or `absent` for a holder that is not in the roster.
+    /// `active`, `draining`, `quarantined`, `joining` until another replica has reached it, or `absent` for a
+    /// holder that is not in the roster.
     pub(crate) state: &'static str,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) weight: Option<u16>,
@@ -98,22 +99,12 @@ pub(crate) struct Member {
     /// quarantine is suspended.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) cause: Option<String>,
-    /// Whether it is in quarantine only because no other replica has reached it yet.
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    joining: bool,
     /// Whether this member balances by load. `None` if no member does, or if this one is not in the roster.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) balance_by_load: Option<bool>,
     /// The sum over those of its shards that have a load.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) load: Option<Load>,
-}
-
-impl Member {
-    /// Returns the state to display. JSON does not use `joining` as a state, for compatibility.
-    pub(crate) const fn shown_state(&self) -> &'static str {
-        if self.joining { "joining" } else { self.state }
-    }
 }
 
 /// A load, rounded to the three significant digits that the store keeps.
@@ -341,8 +332,8 @@ fn total_load(loads: &BTreeMap<Shard, Load>, shards: &[Shard]) -> Option<Load> {
 }
 
 impl Row {
-    /// Sets `cause` and `joining` of the active and the quarantined members, with concurrent reads. A failed
-    /// read leaves its member unchanged.
+    /// Sets `cause` of the active and the quarantined members, and finds the joining ones, with concurrent
+    /// reads. A failed read leaves its member unchanged.
     async fn read_causes(&mut self, store: &StoreHandle) {
         let members =
             self.replicas.iter_mut().filter(|member| matches!(member.state, "active" | "quarantined"));
@@ -352,7 +343,9 @@ impl Row {
             reads.push(async move {
                 if let Ok(cause) = QuarantineCause::read(store, entry).await {
                     // A joining member is the only kind that is in quarantine without publishing a cause.
-                    member.joining = member.state == "quarantined" && cause.is_none();
+                    if member.state == "quarantined" && cause.is_none() {
+                        member.state = "joining";
+                    }
                     member.cause = cause.map(|cause| masked(&cause).into());
                 }
             });
@@ -379,7 +372,7 @@ impl Row {
         [
             self.group.clone(),
             member.map_or_else(none, |member| member.replica.clone()),
-            member.map_or("vacant", Member::shown_state).to_owned(),
+            member.map_or("vacant", |member| member.state).to_owned(),
             member.and_then(|member| member.weight).map_or_else(none, |weight| weight.to_string()),
             self.count
                 .map_or_else(|| shards.len().to_string(), |count| format!("{} of {count}", shards.len())),

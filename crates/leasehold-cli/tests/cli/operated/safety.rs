@@ -29,16 +29,44 @@ fn a_lease_is_held_for_neighbours_that_were_told_of_another_boot() {
 
 /// Without a store of their own, hosts would each run the job on a file that no other one sees.
 #[test]
-fn the_default_store_draws_a_warning() {
+fn without_a_store_each_verb_refuses_and_prints_an_option_that_works() {
     let home = tempfile::tempdir().unwrap();
-    let mut run = leasehold();
-    run.env("XDG_STATE_HOME", home.path()).args(["run", JOB, "--ttl=60s", "--", "echo", "ran"]);
-    let (code, out, err) = output(&mut run);
-    assert_eq!((code, &*out), (0, "ran\n"), "{err}");
-    let file = format!("sqlite:{}/leasehold/leases.db", home.path().display());
-    assert!(err.contains(&file) && err.contains("LEASEHOLD_STORE") && err.lines().count() == 1, "{err}");
-    run.env("LEASEHOLD_STORE", file);
-    assert_eq!(output(&mut run), (0, "ran\n".into(), String::new()), "asked for by name, it is no news");
+    std::fs::write(home.path().join("jobs"), "CRON_TZ=UTC\n* * * * * echo ran\n").unwrap();
+    let without_store = |line: &str| {
+        let mut command = leasehold();
+        command.current_dir(&home).env("XDG_STATE_HOME", home.path().join("my state"));
+        command.args(line.split(' '));
+        command
+    };
+    let option = format!("--store sqlite:{}/my%20state/leasehold/leases.db", home.path().display());
+    for line in [
+        "run job -- echo ran",
+        "run job --try -- echo ran",
+        "elect job -- echo ran",
+        "elect job --shards=2 -- echo ran",
+        "cron job --every=1s -- echo ran",
+        "crontab jobs",
+        "slot job --at=2026-03-01T02:00Z -- echo ran",
+        "fence check door 1 --lease=job -- echo ran",
+        "fence raise job 5",
+        "release job --force --reason=test",
+        "handoff job",
+        "status",
+        "watch",
+        "schedule list",
+        "doctor",
+        "doctor --migrate",
+        "ui --listen=127.0.0.1:0",
+    ] {
+        let mut refused = Running::start(without_store(line));
+        assert_eq!((refused.code(), &*refused.stdout()), (64, ""), "{line}");
+        let said = refused.stderr();
+        assert!(said.contains("LEASEHOLD_STORE") && said.trim_end().ends_with(&option), "{line}: {said}");
+    }
+    assert!(!home.path().join("my state").exists());
+    assert_eq!(output(&mut without_store("crontab jobs --check")).0, 0, "a check needs no store");
+    let mut run = without_store(&format!("run job --ttl=60s {option} -- echo ran"));
+    assert_eq!(output(&mut run), (0, "ran\n".into(), String::new()));
 }
 
 /// Status 0 means that the requested successor leads.
@@ -62,7 +90,7 @@ fn a_handoff_to_one_replica_is_none_if_another_leads() {
     store.pause(&two);
     one.signal(Signal::KILL);
     three.expect_line("leads");
-    assert_eq!(handoff.code(), 78);
+    assert_eq!(handoff.code(), 79);
     let said = handoff.stderr();
     assert!(said.contains("three leads") && said.contains("not the requested successor"), "{said}");
 }

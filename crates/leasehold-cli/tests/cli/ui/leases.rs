@@ -206,7 +206,7 @@ fn announce(store: &Store, roster: &str, text: &str, priority: i32) {
 }
 
 #[test]
-fn a_member_that_nobody_has_reached_is_joining_and_keeps_its_state_in_json() {
+fn a_member_that_nobody_has_reached_is_joining_also_in_json() {
     let store = Store::new();
     let console = Console::start(&["--store", &store.url()]);
     let _a = member(&store, "a", 1);
@@ -215,8 +215,7 @@ fn a_member_that_nobody_has_reached_is_joining_and_keeps_its_state_in_json() {
     announce(&store, "job/members", "b", -1);
     console.wait_for("/", 200, "b leads 0 joining");
     assert!(store.ok("status").contains(" joining "));
-    let expected =
-        json!({"replica": "b", "state": "quarantined", "joining": true, "weight": 1, "shards": []});
+    let expected = json!({"replica": "b", "state": "joining", "weight": 1, "shards": []});
     assert_eq!(store.status()["replicas"][1], expected);
 }
 

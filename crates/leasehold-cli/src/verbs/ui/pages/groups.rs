@@ -119,7 +119,7 @@ fn render_legend(grid: &Grid, colours: &Colours<'_>) -> Markup {
                     (html::text(&member.replica)) " " span.note { "leads " (member.shards.len()) }
                     @if let Some(load) = member.load { span.note { ", load " (load) } }
                     @if let Some(weight @ 2..) = member.weight { span.note { ", weight " (weight) } }
-                    @if member.state != "active" { " " (badge(member.shown_state())) }
+                    @if member.state != "active" { " " (badge(member.state)) }
                     @if member.balance_by_load == Some(false) { " " span.error { (LACKS_SETTING) } }
                     @if let Some(cause) = &member.cause { " " span.error { (html::text(cause)) } }
                 }
