@@ -9,6 +9,7 @@
 //! definition  timetable, execution guarantee, and the rules for missed and overlapping slots
 //! ledger      the decided slots, and what is due; one entry per schedule in the store
 //! details     earlier attempts, their output, and status flags, in a backward-compatible encoding
+//! deploys     the order in which definitions and jobs came into force
 //! change      each change of a ledger: begin and finish a run, pause, define
 //! stored      ledgers in a store: read, compare and swap
 //! ```
@@ -18,6 +19,7 @@ mod change;
 mod committed;
 mod current_run;
 mod definition;
+mod deploys;
 mod details;
 mod ledger;
 mod outcome;
@@ -31,6 +33,8 @@ pub use committed::Committed;
 #[doc(hidden)]
 pub use current_run::CurrentRun;
 pub use definition::{Definition, LANES, LATE, Missed, Overlap, Promise, QUEUED};
+#[doc(hidden)]
+pub use deploys::Deploy;
 pub use ledger::{Ledger, OpenRun, Outlook, Paused, SkippedRange};
 pub use outcome::{FailedAttempt, PastRun, Skipped, SlotOutcome, SlotReport};
 pub use slot::{Slot, SlotError};

@@ -31,7 +31,7 @@
 //!
 //! | roster | purpose | `replica` | `priority` |
 //! |---|---|---|---|
-//! | `definition~HASH` | shows whether a definition is in use | a replica that has it | 0; or -1 for the marker that outlives the replicas |
+//! | `definition~HASH` | shows whether a definition is in use; `id` may begin with the job's version | a replica that has it | 0; or -1 for the marker that outlives the replicas |
 //! | `versions~HASH` | ties definitions to job versions; `id` holds the hashes of both | a replica of the schedule | 0 |
 //!
 //! # Other rosters
@@ -249,9 +249,9 @@ impl Marker {
         (Candidacy { id, priority: Self::PRIORITY, ..entry.clone() }, Self::TTL)
     }
 
-    /// Returns whether the marker is the only entry, so that all replicas are gone.
-    pub(crate) fn is_alone(roster: &[Candidacy]) -> bool {
-        matches!(roster, [only] if only.priority == Self::PRIORITY)
+    /// Returns whether `entry` is the marker.
+    pub(crate) const fn is(entry: &Candidacy) -> bool {
+        entry.priority == Self::PRIORITY
     }
 }
 

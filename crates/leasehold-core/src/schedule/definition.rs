@@ -10,7 +10,7 @@ use std::{fmt, time::Duration};
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Definition {
     /// The version number of this definition. If replicas disagree, the highest revision wins. If the
-    /// revisions are equal, the definition of the most recently started replica wins.
+    /// revisions are equal, the definition that was deployed last wins.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub revision: u32,
     /// When the schedule is due.

@@ -6,7 +6,7 @@
 
 use super::{
     Definition, FailedAttempt, LATE, Missed, Overlap, PastRun, QUEUED, Skipped, Slot, SlotOutcome,
-    details::Details,
+    deploys::Deploys, details::Details,
 };
 use crate::{Fence, ReplicaId, format::Format};
 use serde::{Deserialize, Serialize};
@@ -48,6 +48,9 @@ pub struct Ledger {
     /// Earlier attempts, their output, and markers. They are stored as extra entries of `past`.
     #[serde(skip)]
     pub(super) details: Details,
+    /// The latest definitions and versions of the job that were in force.
+    #[serde(default, skip_serializing_if = "Deploys::is_empty")]
+    pub(super) deploys: Deploys,
 }
 
 const fn is_zero(number: &u32) -> bool {
@@ -148,6 +151,7 @@ impl Ledger {
             paused: None,
             past: VecDeque::new(),
             details: Details::NONE,
+            deploys: Deploys::NONE,
         }
     }
 

@@ -33,7 +33,7 @@ use crate::{
 use leasehold_core::{
     Fence, LeaseRecord, Retry, StoreError,
     campaign::Defeat,
-    schedule::{Definition, LATE, Ledger, Outlook, Slot, SlotOutcome, StoredLedger},
+    schedule::{Definition, Deploy, LATE, Ledger, Outlook, Slot, SlotOutcome, StoredLedger},
     sync::{AbortOnDrop, spawn},
 };
 use ractor::{Actor, ActorProcessingErr, ActorRef};
@@ -109,7 +109,7 @@ struct Retirement {
 
 /// A definition that is still in force, although all replicas that had it are gone.
 struct AbandonedDefinition {
-    definition: Definition,
+    deploy: Deploy,
     /// When this replica may put its own definition back in force.
     replace_at: Slot,
 }
@@ -266,8 +266,8 @@ impl ScheduleState {
         if self.is_ending() {
             return;
         }
-        let Ledger { definition, through, .. } = &*ledger.ledger;
-        self.last_own_progress = if definition == self.args.settings.definition() {
+        let through = &ledger.ledger.through;
+        self.last_own_progress = if self.args.settings.is_in_force(&ledger.ledger) {
             Some(*through)
         } else {
             // A ledger whose progress has regressed was restored from a backup, so its definition is not
@@ -360,7 +360,7 @@ impl ScheduleState {
         let is_first_read = self.roster_entry.is_none();
         let last_own_progress = self.last_own_progress;
         let maybe_abandoned = match &self.abandoned {
-            Some(abandoned) if abandoned.replace_at <= settings.now() => Some(abandoned.definition.clone()),
+            Some(abandoned) if abandoned.replace_at <= settings.now() => Some(abandoned.deploy),
             _ => None,
         };
         let task = spawn(async move {
@@ -409,14 +409,17 @@ impl ScheduleState {
         let settings = &self.args.settings;
         // Leave time for a replica that is restarting, or that reconnects later than this one. Wait longer if
         // slots are overdue: that may be due to a store outage, after which the others are still backing off.
-        let grace_secs =
-            if is_stalled(settings, ledger) { LATE.as_secs().cast_signed() } else { SHORT_POLL_SECS };
+        // The same goes for an unfinished run.
+        let has_unfinished_run =
+            is_outdated(settings, ledger) && !ledger.outlook(settings.now()).under_way.is_empty();
+        let grace_secs = if is_stalled(settings, ledger) || has_unfinished_run {
+            LATE.as_secs().cast_signed()
+        } else {
+            SHORT_POLL_SECS
+        };
         match previous {
-            Some(previous) if previous.definition == ledger.definition => previous,
-            _ => AbandonedDefinition {
-                definition: ledger.definition.clone(),
-                replace_at: settings.now().plus(grace_secs),
-            },
+            Some(previous) if previous.deploy == ledger.deploy() => previous,
+            _ => AbandonedDefinition { deploy: ledger.deploy(), replace_at: settings.now().plus(grace_secs) },
         }
     }
 
@@ -425,8 +428,7 @@ impl ScheduleState {
     fn update_status(&mut self, ledger: &Ledger) {
         let settings = &self.args.settings;
         let differs_from_local = ledger.definition != *settings.definition();
-        let was_outdated =
-            std::mem::replace(&mut self.is_outdated, is_outdated(settings, &ledger.definition));
+        let was_outdated = std::mem::replace(&mut self.is_outdated, is_outdated(settings, ledger));
         let has_changed = was_outdated != self.is_outdated
             || self.cached_ledger.as_ref().is_none_or(|stored| stored.ledger.definition != ledger.definition);
         if has_changed && self.is_outdated {
@@ -434,8 +436,8 @@ impl ScheduleState {
             let in_force = format!("{:#}", ledger.definition);
             tracing::warn!(
                 schedule = %settings.name, definition = in_force, ours,
-                "another replica has a newer definition of the schedule, which is not known to have the \
-                 same job, so this replica stands by; update it, or stop the replicas of that definition"
+                "another replica has a newer job, or a newer definition that is not known to have the same \
+                 job, so this replica stands by; update it, or stop the newer replicas, or raise its revision"
             );
         } else if has_changed && differs_from_local {
             telemetry::definition_adopted(&settings.name, settings.definition(), &ledger.definition);
@@ -452,7 +454,7 @@ impl ScheduleState {
             last_success: ledger.last_success(),
             oldest_undecided: ledger.oldest_undecided(),
             is_paused: ledger.paused.is_some(),
-            is_mismatched: differs_from_local || is_ahead,
+            is_mismatched: !settings.is_in_force(ledger) || is_ahead,
         });
     }
 
@@ -507,7 +509,7 @@ impl ScheduleState {
     fn poll_interval_secs(&self, ledger: &Ledger, has_work: bool) -> i64 {
         let expects_change = self.is_ahead
             || self.lanes.values().any(Lane::holds_up_sharers)
-            || ledger.definition != *self.args.settings.definition();
+            || !self.args.settings.is_in_force(ledger);
         // A follower of `led_by` watches no lease, so it has to poll to learn how a run ended.
         if expects_change || (has_work && !self.leads()) { SHORT_POLL_SECS } else { IDLE_POLL_SECS }
     }

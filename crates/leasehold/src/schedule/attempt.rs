@@ -134,7 +134,7 @@ fn claim_next_slot(
 ) -> (Option<Begun>, Vec<SlotReport>) {
     // The ledger may have changed since the actor read it, so check the definition again.
     let in_force = ledger.definition.clone();
-    if versions::is_outdated(settings, &in_force) {
+    if versions::is_outdated(settings, ledger) {
         return (None, Vec::new());
     }
     let mut reports = match version_check.filter(|check| check.definition == in_force) {
@@ -158,10 +158,13 @@ pub(super) struct JobEnd {
     pub(super) output: String,
     /// Whether the run has failed because it found a mark that no earlier run explains.
     is_marked_already: bool,
+    /// Whether the run has failed, and the job has [declined a retry](Run::decline_retry).
+    is_final: bool,
 }
 
 impl JobEnd {
-    /// Calls `finish` to record the end of the run in the ledger.
+    /// Calls `finish` to record the end of the run in the ledger. A final failure ends the slot, as if it had no
+    /// attempts left.
     ///
     /// If the slot was marked already, the ledger's policies are overridden for the duration of that call:
     ///
@@ -174,6 +177,13 @@ impl JobEnd {
         slot: Slot,
         finish: impl FnOnce(&mut Ledger) -> T,
     ) -> T {
+        if self.is_final && matches!(ledger.definition.promise, Promise::AtLeastOnce { .. }) {
+            let promise =
+                std::mem::replace(&mut ledger.definition.promise, Promise::AtLeastOnce { attempts: 1 });
+            let result = finish(ledger);
+            ledger.definition.promise = promise;
+            return result;
+        }
         if !self.is_marked_already {
             return finish(ledger);
         }
@@ -231,6 +241,7 @@ pub(super) async fn run_job(
         occasion,
         output: Output::default(),
         found_mark: Arc::default(),
+        declines_retry: Arc::default(),
     };
 
     // Attempt 1 need not be the first run, because interrupted attempts and manual runs are not counted.
@@ -250,7 +261,13 @@ pub(super) async fn run_job(
         outcome
     };
     let outcome = settings.ctx.traces.slot_run(run.span_fields(), job).await;
-    JobEnd { outcome, output: run.output.replace(String::new()), is_marked_already: is_marked_already() }
+    let is_final = matches!(outcome, SlotOutcome::Failed(_)) && run.declines_retry.load(Relaxed);
+    JobEnd {
+        outcome,
+        output: run.output.replace(String::new()),
+        is_marked_already: is_marked_already(),
+        is_final,
+    }
 }
 
 /// Marks an error as having an unknown outcome: the job has already run, so the caller must not assume that

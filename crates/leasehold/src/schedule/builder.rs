@@ -132,8 +132,12 @@ impl<P: Promise> ScheduleBuilder<P> {
     /// 0.
     ///
     /// During a rollout, replicas may define the schedule differently. All of them then follow the definition
-    /// with the highest revision. If revisions are equal, the replica that started last wins. Once all
-    /// replicas with the winning definition are gone, the others revert to their own.
+    /// with the highest revision. If revisions are equal, the definition that was deployed last wins. The
+    /// store remembers the last 16, so a replica that starts with a replaced one does not bring it back. Once
+    /// all replicas with the winning definition are gone, the others revert to their own.
+    ///
+    /// To roll back, stop the newer replicas, or raise the revision. Without a higher revision, a newer replica
+    /// that returns within a day wins again.
     ///
     /// Each replica runs its own job at the times of the definition in force. If the job changes too, set a
     /// [`job_version`](Self::job_version).
@@ -144,7 +148,8 @@ impl<P: Promise> ScheduleBuilder<P> {
     /// slot, or within two hours.
     ///
     /// # How soon replicas revert
-    /// The others revert 10 to 20 s after the last replica with the winning definition has stopped.
+    /// The others revert 10 to 20 s after the last replica with the winning definition has stopped. One that
+    /// starts later, with the same revision, reverts at once.
     ///
     /// * A killed replica still counts as alive for up to four hours.
     /// * If the killed replica introduced the definition, that time is also limited to twice its uptime plus
@@ -152,9 +157,8 @@ impl<P: Promise> ScheduleBuilder<P> {
     /// * These times apply only if the departed replicas ran a release newer than 0.1.0, and left less than
     ///   22 hours ago.
     ///
-    /// A replica that is paused for that whole time counts as killed. To put its definition in force again,
-    /// restart it, or raise its revision. After a restore of the store, the running replicas put their
-    /// definition in force again.
+    /// A replica that is paused for that whole time counts as killed. When it goes on, it puts its definition
+    /// in force again. So do the running replicas after a restore of the store.
     ///
     /// # Slots of the old timetable
     /// After a change of the timetable, up to 16 slots that were due under the old one may still run,
@@ -174,16 +178,18 @@ impl<P: Promise> ScheduleBuilder<P> {
     ///   replica logs a warning and runs nothing.
     /// * An unfinished slot of an earlier timetable is run only if all earlier definitions had this job
     ///   version. Otherwise the slot is given up.
-    /// * Replicas with the same definition share its slots, even if their job versions differ. Raise the
-    ///   revision to stop the old job from running.
+    /// * Among replicas with the same definition, only those with the job version that was deployed last run
+    ///   slots. The exception is the leader of [`led_by`](Self::led_by), for which no other could stand in.
     ///
     /// Once the replicas with the definition in force are gone, this replica reverts to its own definition,
     /// as `revision` describes. If the store has no record of those replicas, this replica reverts a minute
-    /// after the schedule becomes overdue.
+    /// after the schedule becomes overdue. With the same revision, it also does so if they were killed, and a
+    /// minute after the lease of a run that they left unfinished has expired.
     ///
     /// The store keeps a non-cryptographic hash of `version`.
     ///
-    /// A replica with a job version treats the job of a replica without one as different.
+    /// Under another definition, a replica with a job version treats the job of a replica without one as
+    /// different.
     pub fn job_version(mut self, version: impl AsRef<str>) -> Self {
         self.job_version = Some(hash(version.as_ref()));
         self

@@ -3,16 +3,24 @@
 //! The *ledger* is the store's record of which slots (due times) were run, and of the definition that is in
 //! force for all replicas. Any replica may make these changes to it:
 //!
-//! * Put its own definition in force, if that is newer, or if the other one is *abandoned*, which means that
-//!   all of its replicas are gone.
+//! * Put its own *deploy*, which is its definition and the version of its job, in force. It does so if its own
+//!   is newer, or if the other one is *abandoned*, which means that all of its replicas are gone.
 //! * *Retire* the schedule, which records that it was removed on purpose, or undo a retirement.
 //! * Record that an overdue slot was reported, so that only one replica reports it.
+//!
+//! A deploy is newer if its revision is higher. Among equal revisions, the ledger's order of deploys decides,
+//! and one that the ledger does not know is the newest when its replica starts. An older deploy may stand in
+//! for a newer one without much proof, because a replica with the newer one takes over again at its next read.
 
-use super::{Failure, roster, settings::Settings, versions};
+use super::{
+    Failure, roster,
+    settings::{FIRST_LANE, Settings, lease_name},
+    versions,
+};
 use crate::observe::telemetry;
 use leasehold_core::{
-    StoreError, Verb,
-    schedule::{Definition, LATE, Ledger, Slot, SlotReport, StoredLedger},
+    LeaseState, StoreError, Verb,
+    schedule::{Definition, Deploy, LATE, Ledger, Slot, SlotReport, StoredLedger},
     sync::spawn,
 };
 use std::{sync::Arc, time::Duration};
@@ -28,7 +36,7 @@ pub(crate) struct LedgerRead {
     pub(super) ledger: StoredLedger,
     /// The definition that this replica has just replaced with its own.
     pub(super) displaced: Option<Definition>,
-    /// Whether another definition is in force, and all its replicas are gone.
+    /// Whether another deploy is in force, and all its replicas are gone.
     pub(super) is_abandoned: bool,
 }
 
@@ -61,7 +69,9 @@ struct Reconciler<'a> {
     settings: &'a Settings,
     is_first_read: bool,
     last_own_progress: Option<Slot>,
-    abandoned: Option<Definition>,
+    abandoned: Option<Deploy>,
+    /// A newer deploy that had no replica when this one started.
+    absent: Option<Deploy>,
     peers: Peers,
 }
 
@@ -88,9 +98,7 @@ impl Reconciler<'_> {
         let mut reports = ledger.reinstate(retired_until);
 
         let is_from_backup = self.last_own_progress.is_some_and(|progress| ledger.through < progress);
-        let wins_ties = self.is_first_read || is_from_backup;
-        let (displaced, skipped) =
-            apply_definition(ledger, settings.definition(), wins_ties, self.abandoned.as_ref(), now);
+        let (displaced, skipped) = self.apply_deploy(ledger, self.is_first_read || is_from_backup, now);
         reports.extend(skipped);
 
         let overdue = if settings.on_failure.is_some() {
@@ -99,6 +107,45 @@ impl Reconciler<'_> {
             None
         };
         (Reconciliation::Done(Changes { displaced, overdue }), reports)
+    }
+
+    /// Puts this replica's deploy in force if it is newer, or if the other one has no replicas. Otherwise only
+    /// [sweeps](Ledger::sweep) the ledger. With `is_arriving`, a deploy that the ledger does not know is new.
+    ///
+    /// Returns the replaced definition, if any, and the reports of skipped slots.
+    fn apply_deploy(
+        &self,
+        ledger: &mut Ledger,
+        is_arriving: bool,
+        now: Slot,
+    ) -> (Option<Definition>, Vec<SlotReport>) {
+        let local = self.settings.definition();
+        let deploy = self.settings.deploy();
+        if self.settings.is_in_force(ledger) {
+            ledger.record_deploy(deploy, now);
+            return (None, ledger.sweep(now));
+        }
+
+        let other = ledger.deploy();
+        let wins_tie = match ledger.deploy_age(deploy) {
+            Some(age) => ledger.deploy_age(other).is_some_and(|other_age| age < other_age),
+            None => is_arriving,
+        };
+        let revision = ledger.definition.revision;
+        let is_newer = local.revision > revision || (local.revision == revision && wins_tie);
+        let from = if self.abandoned == Some(other) {
+            // Start early enough to run the slot at which this replica found the definition abandoned.
+            let recent = earliest_on_time(now).max(ledger.through);
+            // The new definition applies after `from`, so that must be one second before the slot.
+            local.timetable.latest(recent, now).map_or(now, |slot| slot.plus(-1))
+        } else if is_newer || self.absent == Some(other) {
+            now
+        } else {
+            return (None, ledger.sweep(now));
+        };
+        let displaced = ledger.definition.clone();
+        ledger.record_deploy(deploy, now);
+        (Some(displaced), ledger.redefine(local, from))
     }
 }
 
@@ -112,33 +159,53 @@ fn earliest_on_time(now: Slot) -> Slot {
 /// Also announces this replica's job version, compares it with that of the definition in force, and passes an
 /// overdue slot to the user's `on_failure` hook.
 ///
-/// * `is_first_read` is set until a read has succeeded. Among equal revisions, the replica that started last
-///   wins.
+/// * `is_first_read` is set until a read has succeeded.
 /// * `last_own_progress` is the last decided slot that was seen under this replica's definition. A ledger
 ///   that is behind it was restored from a backup, and gets the definition again as on the first read.
-/// * `maybe_abandoned` is a definition that an earlier read found abandoned. It is replaced if it still is.
+/// * `maybe_abandoned` is a deploy that an earlier read found abandoned. It is replaced if it still is.
 pub(super) async fn read_ledger(
     settings: &Settings,
     is_first_read: bool,
     last_own_progress: Option<Slot>,
-    maybe_abandoned: Option<Definition>,
+    maybe_abandoned: Option<Deploy>,
 ) -> Result<LedgerRead, StoreError> {
     let local = settings.definition();
     // Announce the job version first, so that a replica that sees this definition also finds the version.
     versions::announce(settings).await;
-    let abandoned = match maybe_abandoned {
-        Some(other) if are_replicas_gone(settings, &other, &settings.fallback_ledger()).await => Some(other),
-        _ => None,
-    };
+    let mut abandoned = None;
+    if maybe_abandoned.is_some()
+        && let Some(StoredLedger { ledger, .. }) = settings.read().await?
+        && maybe_abandoned == Some(ledger.deploy())
+        && are_replicas_gone(settings, &ledger).await
+    {
+        abandoned = maybe_abandoned;
+    }
 
-    let mut reconciler =
-        Reconciler { settings, is_first_read, last_own_progress, abandoned, peers: Peers::Unknown };
-    let (Changes { displaced, overdue }, stored) = loop {
+    let mut reconciler = Reconciler {
+        settings,
+        is_first_read,
+        last_own_progress,
+        abandoned,
+        absent: None,
+        peers: Peers::Unknown,
+    };
+    let (displaced, stored) = loop {
         let decide = |ledger: &mut Ledger, now| reconciler.apply(ledger, now);
         let (reconciliation, stored) =
             settings.with_timeout(Verb::ReadSchedule, settings.change(None, None, decide)).await?;
         match reconciliation {
-            Reconciliation::Done(changes) => break (changes, stored),
+            Reconciliation::Done(Changes { displaced, overdue }) => {
+                if let Some(slot) = overdue {
+                    settings.report_failure(Failure::Overdue { slot });
+                }
+                // A rollback that finds the newer replicas stopped takes effect at once.
+                let ledger = &stored.ledger;
+                let has_lost_tie = is_first_read && reconciler.absent.is_none() && is_tie(settings, ledger);
+                if !has_lost_tie || !roster::is_abandoned(settings, ledger, false).await {
+                    break (displaced, stored);
+                }
+                reconciler.absent = Some(ledger.deploy());
+            }
             Reconciliation::NeedsPeers => {
                 let may_have_peers = roster::may_have_replicas(settings, &stored.ledger.definition).await;
                 reconciler.peers = if may_have_peers { Peers::MaybeAlive } else { Peers::Gone };
@@ -146,54 +213,53 @@ pub(super) async fn read_ledger(
         }
     };
 
-    if let Some(slot) = overdue {
-        settings.report_failure(Failure::Overdue { slot });
-    }
     if let Some(old_definition) = &displaced {
         telemetry::definition_replaced(&settings.name, local, old_definition);
     }
 
-    let in_force = &stored.ledger.definition;
-    versions::compare(settings, in_force).await?;
-    let is_abandoned = in_force != local && are_replicas_gone(settings, in_force, &stored.ledger).await;
+    versions::compare(settings, &stored.ledger.definition).await?;
+    let is_abandoned =
+        !settings.is_in_force(&stored.ledger) && are_replicas_gone(settings, &stored.ledger).await;
     Ok(LedgerRead { ledger: stored, displaced, is_abandoned })
+}
+
+/// Returns whether another deploy with this replica's revision is in force.
+fn is_tie(settings: &Settings, ledger: &Ledger) -> bool {
+    ledger.definition.revision == settings.definition().revision && !settings.is_in_force(ledger)
 }
 
 /// Returns whether the schedule is *stalled*: a slot is overdue, but this replica may not run it, because the
 /// definition in force may belong to another version of the job.
 pub(super) fn is_stalled(settings: &Settings, ledger: &Ledger) -> bool {
-    versions::is_outdated(settings, &ledger.definition) && ledger.overdue(settings.now()).is_some()
+    versions::is_outdated(settings, ledger) && ledger.overdue(settings.now()).is_some()
 }
 
-/// Returns whether `definition` is abandoned. An empty list of its replicas normally proves nothing, because
-/// the store may have lost it, but is accepted if `ledger` is [stalled](is_stalled).
-async fn are_replicas_gone(settings: &Settings, definition: &Definition, ledger: &Ledger) -> bool {
-    roster::is_abandoned(settings, definition, is_stalled(settings, ledger)).await
-}
-
-/// Puts `local` in force if the ledger's definition is `abandoned` or has a lower revision. With `wins_ties`,
-/// an equal revision is enough. Otherwise only [sweeps](Ledger::sweep) the ledger.
+/// Returns whether the deploy in force is abandoned.
 ///
-/// Returns the replaced definition, if any, and the reports of skipped slots.
-fn apply_definition(
-    ledger: &mut Ledger,
-    local: &Definition,
-    wins_ties: bool,
-    abandoned: Option<&Definition>,
-    now: Slot,
-) -> (Option<Definition>, Vec<SlotReport>) {
-    let other = ledger.definition.clone();
-    let is_tie = local.revision == other.revision && *local != other;
-    if abandoned == Some(&other) {
-        // Start early enough to run the slot at which this replica found the definition abandoned.
-        let recent = earliest_on_time(now).max(ledger.through);
-        // The new definition applies after `from`, so that must be one second before the slot.
-        let from = local.timetable.latest(recent, now).map_or(now, |slot| slot.plus(-1));
-        (Some(other), ledger.redefine(local, from))
-    } else if local.revision > other.revision || (wins_ties && is_tie) {
-        (Some(other), ledger.redefine(local, now))
-    } else {
-        (None, ledger.sweep(now))
+/// An empty list of its replicas normally proves nothing, because the store may have lost it. It is accepted
+/// if `ledger` is [stalled](is_stalled), or if it knows both deploys, so that the newer one can return.
+async fn are_replicas_gone(settings: &Settings, ledger: &Ledger) -> bool {
+    let is_tie = is_tie(settings, ledger);
+    let is_ordered = is_tie && ledger.deploy_age(settings.deploy()).is_some();
+    let needs_marker = !is_ordered && !is_stalled(settings, ledger);
+    roster::is_abandoned(settings, ledger, needs_marker).await
+        || (is_tie && versions::is_outdated(settings, ledger) && is_work_left(settings, ledger).await)
+}
+
+/// Returns whether a run is unfinished or overdue, although no replica holds its lease. A killed replica stays
+/// on the list for hours, and the job must not wait for that. Returns `false` if the store fails.
+async fn is_work_left(settings: &Settings, ledger: &Ledger) -> bool {
+    let now = settings.now();
+    let lane = match ledger.outlook(now).under_way.first() {
+        Some(lane) => *lane,
+        None if ledger.overdue(now).is_some() => FIRST_LANE,
+        None => return false,
+    };
+    let Ok(lease) = lease_name(&settings.name, lane) else { return false };
+    let Ok(record) = settings.ctx.store.inspect(&lease).await else { return false };
+    match record.state {
+        LeaseState::Held { remaining, .. } | LeaseState::Reserved { remaining, .. } => remaining.is_zero(),
+        LeaseState::Vacant => true,
     }
 }
 

@@ -8,6 +8,9 @@
 //! may run a release that makes no entries. So a replica whose definition can displace others also leaves a
 //! *marker*, an entry that outlives it. A roster with only the marker means that the definition is abandoned.
 //!
+//! Replicas with one definition may have different versions of the job. The id of an entry begins with its
+//! replica's version, if it has one. An entry without a version counts for all of them.
+//!
 //! The roster also says whom to notify when the schedule's stored state, the ledger, changes. A replica whose
 //! next run is far off would otherwise not notice for a long time.
 
@@ -19,7 +22,10 @@ use crate::{
     support::{reply::Callback, seed},
 };
 use futures_util::future::join_all;
-use leasehold_core::{AttemptId, Candidacy, LeaseName, Message, TraceContext, schedule::Definition};
+use leasehold_core::{
+    AttemptId, Candidacy, LeaseName, Message, TraceContext,
+    schedule::{Definition, Ledger},
+};
 use std::{collections::BTreeSet, time::Duration};
 
 /// The first ttl of the entry of a replica that has displaced a definition. It doubles with each refresh, so
@@ -33,6 +39,9 @@ const REFRESHES_PER_TTL: u32 = 2;
 const REPLICA_PRIORITY: i32 = 0;
 /// How long a replica that stops waits for the store to remove its entry.
 pub(super) const WITHDRAW_TIMEOUT: Duration = Duration::from_millis(500);
+
+/// The first bytes of an id whose next four are the hash of a job's version.
+const JOB_TAG: [u8; 4] = *b"job:";
 
 /// The kind of the message that asks a replica to read the ledger. Its `lease` field names the roster, and it
 /// has no body.
@@ -52,6 +61,22 @@ fn roster_name(schedule: &LeaseName, definition: &Definition) -> Option<LeaseNam
     LeaseName::new(format!("definition~{digest:016x}").as_str()).ok()
 }
 
+/// Returns a random id for the entry of a replica with this version of the job.
+fn entry_id(job: Option<u32>) -> AttemptId {
+    let mut bytes = *AttemptId::random().as_bytes();
+    if let Some(job) = job {
+        bytes[..8].copy_from_slice(&[JOB_TAG, job.to_be_bytes()].concat());
+    }
+    AttemptId::from_bytes(bytes)
+}
+
+/// Returns whether an entry is that of a replica which may have this version of the job.
+fn may_have_job(entry: &Candidacy, job: Option<u32>) -> bool {
+    let tagged = entry.id.as_bytes().strip_prefix(&JOB_TAG);
+    entry.priority == REPLICA_PRIORITY
+        && tagged.zip(job).is_none_or(|(bytes, job)| bytes.starts_with(&job.to_be_bytes()))
+}
+
 /// Keeps this replica on the roster of its definition until the result is dropped. `has_displaced` is whether
 /// it has just replaced another definition.
 pub(super) fn enter(settings: &Settings, has_displaced: bool) -> Option<RosterEntry> {
@@ -59,7 +84,7 @@ pub(super) fn enter(settings: &Settings, has_displaced: bool) -> Option<RosterEn
     let entry = Candidacy {
         name,
         replica: settings.ctx.replica.clone(),
-        id: AttemptId::random(),
+        id: entry_id(settings.deploy().job),
         priority: REPLICA_PRIORITY,
     };
     let can_displace = has_displaced || settings.definition().revision > 0;
@@ -69,12 +94,13 @@ pub(super) fn enter(settings: &Settings, has_displaced: bool) -> Option<RosterEn
     Some(RosterEntry::keep(&settings.ctx, entry, Duration::ZERO, refresh))
 }
 
-/// Returns whether all replicas that had this definition are known to be gone; `false` if the store fails.
-/// `is_stalled` says that a run is overdue, in which case an empty roster is accepted as proof too.
-pub(super) async fn is_abandoned(settings: &Settings, definition: &Definition, is_stalled: bool) -> bool {
-    let Some(name) = roster_name(&settings.name, definition) else { return false };
+/// Returns whether all replicas with the definition and the job of `ledger` are known to be gone; `false` if
+/// the store fails. With `needs_marker`, a roster without a marker is no proof.
+pub(super) async fn is_abandoned(settings: &Settings, ledger: &Ledger, needs_marker: bool) -> bool {
+    let Some(name) = roster_name(&settings.name, &ledger.definition) else { return false };
     let Ok(roster) = settings.ctx.store.candidates(&name).await else { return false };
-    Marker::is_alone(&roster) || (is_stalled && roster.is_empty())
+    let job = ledger.deploy().job;
+    !roster.iter().any(|entry| may_have_job(entry, job)) && (!needs_marker || roster.iter().any(Marker::is))
 }
 
 /// Reads the roster of a definition, without its marker. Returns `None` if the store fails.

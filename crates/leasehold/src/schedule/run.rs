@@ -12,7 +12,10 @@ use leasehold_core::{
 };
 use std::{
     fmt,
-    sync::{Arc, Mutex, atomic::AtomicBool},
+    sync::{
+        Arc, Mutex,
+        atomic::{AtomicBool, Ordering},
+    },
     time::Duration,
 };
 
@@ -31,6 +34,8 @@ pub struct Run {
     pub(super) output: Output,
     /// Set if an exactly-once job found its slot already marked as committed, and so changed nothing.
     pub(super) found_mark: Arc<AtomicBool>,
+    /// Set by [`decline_retry`](Self::decline_retry).
+    pub(super) declines_retry: Arc<AtomicBool>,
 }
 
 /// The output that a job asks to keep. Clones share it.
@@ -144,6 +149,14 @@ impl Run {
     /// full. Anyone who can read the store can read it, so leave secrets out.
     pub fn keep_output(&self, text: impl Into<String>) {
         self.output.replace(text.into());
+    }
+
+    /// Gives the slot up if this attempt fails, even if [`AtLeastOnce`](super::AtLeastOnce) has attempts left.
+    /// A crash or an interruption is still repeated. This is no part of the schedule's definition, so replicas
+    /// may differ in it.
+    #[doc(hidden)]
+    pub fn decline_retry(&self) {
+        self.declines_retry.store(true, Ordering::Relaxed);
     }
 
     /// Returns the fields of this run's span.

@@ -19,7 +19,7 @@ use crate::{
 use leasehold_core::{
     LeaseName, NameError, StoreError, Verb,
     schedule::{
-        Author, Definition, Ledger, SkippedRange, Slot, SlotOutcome, SlotReport, StoredLedger, change,
+        Author, Definition, Deploy, Ledger, SkippedRange, Slot, SlotOutcome, SlotReport, StoredLedger, change,
     },
     sync::lock,
 };
@@ -86,6 +86,16 @@ impl Settings {
     /// Returns this replica's definition, which need not be the one in force.
     pub(super) const fn definition(&self) -> &Definition {
         &self.initial_ledger.definition
+    }
+
+    /// Returns this replica's definition and job version, as the ledger identifies them.
+    pub(super) fn deploy(&self) -> Deploy {
+        Deploy::new(self.definition(), self.version.as_ref().map(|version| version.hash as u32))
+    }
+
+    /// Returns whether this replica's definition is in force, and no other version of the job.
+    pub(super) fn is_in_force(&self, ledger: &Ledger) -> bool {
+        ledger.definition == *self.definition() && !ledger.deploy().has_other_job(self.deploy())
     }
 
     /// Returns the author of a change under the lease of a lane.

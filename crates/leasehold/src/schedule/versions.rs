@@ -3,15 +3,19 @@
 //! All replicas follow the definition (timetable and policies) in the *ledger*, the store's record of the
 //! schedule, but each runs its own code. So a replica with a [job
 //! version](super::ScheduleBuilder::job_version) runs the slots of another definition only if that is known
-//! to have the same job.
+//! to have the same job. It runs none while the ledger says that another version of the job is in force.
 //!
 //! Each replica records a [`VersionEntry`] in the *roster* `versions~HASH`, a list in the store whose entries
-//! expire. The ledger cannot hold them, because release 0.1.0 refuses unknown fields. Entries are not
-//! withdrawn, so they outlast a restart. A definition without entries is assumed to have a different job.
+//! expire. Unlike the ledger, it has the jobs of all replicas, also of those of earlier releases. Entries are
+//! not withdrawn, so they outlast a restart. A definition without entries is assumed to have a different job.
 
 use super::{job::JobVersion, roster::hash, settings::Settings};
 use crate::observe::telemetry;
-use leasehold_core::{AttemptId, Candidacy, LeaseName, StoreError, schedule::Definition, sync::lock};
+use leasehold_core::{
+    AttemptId, Candidacy, LeaseName, StoreError,
+    schedule::{Definition, Ledger},
+    sync::lock,
+};
 use std::time::Duration;
 
 /// The ttl of an entry. It is renewed at the first read of the ledger after half of that.
@@ -96,11 +100,16 @@ pub(super) async fn compare(settings: &Settings, in_force: &Definition) -> Resul
     Ok(())
 }
 
-/// Returns whether this replica must leave the slots of `in_force` to others, because that definition is not
-/// known to have the same job. A job without a version runs under any definition.
-pub(super) fn is_outdated(settings: &Settings, in_force: &Definition) -> bool {
+/// Returns whether this replica must leave the slots to others, because the job in force is another one, or
+/// belongs to another definition and is not known to be the same. A job without a version always runs.
+pub(super) fn is_outdated(settings: &Settings, ledger: &Ledger) -> bool {
     let Some(version) = &settings.version else { return false };
-    in_force != settings.definition() && lock(&version.state).compatible_definition.as_ref() != Some(in_force)
+    let has_other_job = ledger.deploy().has_other_job(settings.deploy());
+    if ledger.definition == *settings.definition() {
+        // With `led_by`, no other replica could run the slots in place of the leader.
+        return has_other_job && settings.led_by.is_none();
+    }
+    has_other_job || lock(&version.state).compatible_definition.as_ref() != Some(&ledger.definition)
 }
 
 /// Returns whether this replica may run the slots that earlier definitions left open. If its job has a

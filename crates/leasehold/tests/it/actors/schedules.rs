@@ -2,6 +2,7 @@
 
 mod asked;
 mod broken;
+mod deploys;
 mod failures;
 mod histories;
 mod marks;
