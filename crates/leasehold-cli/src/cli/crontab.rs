@@ -54,7 +54,8 @@ pub struct Crontab {
     /// With `--run`: the slot to run, such as 2026-03-01T02:00Z [default: none; the job runs for the present time].
     #[arg(long, value_name = "INSTANT", requires = "run")]
     pub at: Option<Slot>,
-    /// The time zone of the lines before the first `CRON_TZ` [default: UTC].
+    /// The time zone of the lines before the first `CRON_TZ` [default: UTC; a host in another zone refuses a new job
+    /// without it].
     #[arg(long, value_name = "ZONE")]
     pub tz: Option<String>,
     /// Put this in front of each job's name, to keep apart the crontabs of one store.

@@ -19,7 +19,7 @@ const DEFAULT_CATCH_UP_WINDOW: Duration = Duration::from_hours(7 * 24);
 pub enum Promise {
     /// The command is never retried, even after a crash.
     AtMostOnce,
-    /// The command is retried after a crash or a failure.
+    /// The command is retried after a crash, and on request after a failure.
     AtLeastOnce,
 }
 
@@ -27,16 +27,17 @@ pub enum Promise {
 #[derive(Debug, clap::Args)]
 pub struct Promised {
     /// How often the command runs for a slot: at-least-once (repeated after a crash or a failure) or at-most-once (never
-    /// repeated).
-    #[arg(long, value_name = "WORD", default_value = "at-least-once", value_parser = parse_promise)]
-    pub promise: Promise,
+    /// repeated) [default: at-least-once, but a command that ends by itself with a failure is not repeated].
+    #[arg(long, value_name = "WORD", value_parser = parse_promise)]
+    pub promise: Option<Promise>,
 
-    /// With at-least-once: the maximum number of attempts for a slot [default: 5].
+    /// Repeat a command that fails, with at most this many attempts for a slot [default: up to 5, but after an exit with a
+    /// failure only with --retry-pause or --promise at-least-once].
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
     pub attempts: Option<u32>,
 
-    /// With at-least-once: the pause after the first failure. It doubles each time, up to 5m [default: 1s, growing faster
-    /// the further apart the slots are].
+    /// Repeat a command that fails, with this pause after the first failure. It doubles each time, up to 5m [default: 1s,
+    /// growing faster the further apart the slots are].
     #[arg(long, value_name = "DUR", value_parser = duration::of_job, allow_hyphen_values = true)]
     pub retry_pause: Option<Duration>,
 
@@ -61,9 +62,17 @@ impl Promised {
     #[must_use]
     pub fn repeated(&self) -> Option<AtLeastOnce> {
         match self.promise {
-            Promise::AtLeastOnce => Some(self.attempts.map(AtLeastOnce::attempts).unwrap_or_default()),
-            Promise::AtMostOnce => None,
+            Some(Promise::AtLeastOnce) | None => {
+                Some(self.attempts.map(AtLeastOnce::attempts).unwrap_or_default())
+            }
+            Some(Promise::AtMostOnce) => None,
         }
+    }
+
+    /// Returns whether the user has asked to repeat a command that ends by itself with a failure.
+    #[must_use]
+    pub fn repeats_failures(&self) -> bool {
+        self.attempts.is_some() || self.retry_pause.is_some() || self.promise == Some(Promise::AtLeastOnce)
     }
 
     /// Returns the warning to print if retry options were given with `--promise at-most-once`, which ignores
@@ -72,7 +81,7 @@ impl Promised {
     pub fn unused(&self) -> Option<&'static str> {
         let asks_for_retries =
             self.attempts.is_some_and(|attempts| attempts > 1) || self.retry_pause.is_some();
-        if asks_for_retries && self.promise == Promise::AtMostOnce {
+        if asks_for_retries && self.promise == Some(Promise::AtMostOnce) {
             Some("--attempts and --retry-pause have no effect with --promise at-most-once")
         } else {
             None
@@ -108,7 +117,8 @@ pub struct When {
     #[arg(long, value_name = "EXPR", required_unless_present = "every", conflicts_with = "every")]
     pub schedule: Option<String>,
 
-    /// The time zone of the expression, such as Europe/Berlin [default: UTC].
+    /// The time zone of the expression, such as Europe/Berlin [default: UTC; a host in another zone refuses a new schedule
+    /// without it].
     #[arg(long, value_name = "ZONE", conflicts_with = "every")]
     pub tz: Option<String>,
 
@@ -146,14 +156,15 @@ pub struct When {
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
     pub pause_after: Option<u32>,
 
-    /// If hosts define the schedule differently, the definition with the highest revision is used. If revisions are equal,
-    /// the one that was started last. Hosts with another command stand by meanwhile. When all hosts of that definition are gone,
-    /// the others go back to their own.
+    /// If hosts differ in the schedule or the command, those with the highest revision win. If revisions are equal, the
+    /// version that was deployed last wins. Hosts with another command stand by meanwhile. When all hosts of that version are
+    /// gone, the others go back to their own.
     ///
-    /// To stand by is to run nothing. The others go back within about 20 s if the hosts of that definition
-    /// were stopped, but only after up to four hours if one was killed, or is paused for that long. To go on
-    /// sooner, restart a host with at least the revision that `status` shows. If all remaining hosts stand
-    /// by, the schedule becomes overdue, and they run --on-failure.
+    /// To stand by is to run nothing. The others go back within about 20 s if the hosts of that version
+    /// were stopped. If one was killed, hosts that stand by with the same revision take over once a run is
+    /// about two minutes late. Otherwise that takes up to four hours. To go on sooner, restart a host with a
+    /// revision above the one that `status` shows. If all remaining hosts stand by, the schedule becomes
+    /// overdue, and they run --on-failure.
     #[arg(long, value_name = "N", default_value_t = 0)]
     pub revision: u32,
 }

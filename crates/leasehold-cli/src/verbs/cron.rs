@@ -9,7 +9,7 @@ use super::{
         CommandEnd, REAP_TIMEOUT, SlotCommand, report_schedule_error, require_shared_store, usage_error,
         with_lease_options,
     },
-    timetable, validate_timing_and_warn,
+    timetable, validate_timing_and_warn, zone,
 };
 use crate::{
     cli::{Common, Cron, Draining},
@@ -24,7 +24,7 @@ use crate::{
 use futures_util::future::join_all;
 use leasehold::{
     Node,
-    schedule::{AtMostOnce, Promise, Schedule, ScheduleBuilder, ScheduleError},
+    schedule::{AtMostOnce, Promise, Schedule, ScheduleBuilder, ScheduleError, Timetable},
     store::Timing,
 };
 use rustix::fs::{Access, access};
@@ -35,10 +35,18 @@ use tokio::{sync::mpsc::UnboundedReceiver, time::timeout};
 /// down.
 pub(super) async fn cron(cron: Cron, common: Common, telemetry: &Observed) -> Result<Exit, Exit> {
     let timing = validate_timing_and_warn(&cron.holding)?;
-    validate_options(&cron)?;
+    let timetable = validate_options(&cron)?;
     let (reaper, mut signals) = reaper_and_signals()?;
     let session = Session::open_when_available(common, None, &mut signals).await.map_err(Exit::for_daemon)?;
     require_shared_store(&session)?;
+    tokio::select! {
+        checked = zone::check(&session.handle, &cron, &timetable) => {
+            if let Some(warning) = checked.map_err(usage_error)? {
+                say::note(warning);
+            }
+        }
+        _ = signals.next_end() => return Ok(Exit::Done),
+    }
     let node = session.node(telemetry).await?;
 
     let words = cron.command.clone();
@@ -64,19 +72,16 @@ pub(super) async fn cron(cron: Cron, common: Common, telemetry: &Observed) -> Re
     Ok(exit)
 }
 
-/// Rejects an invalid timetable and warns of likely mistakes, without opening the store.
-fn validate_options(cron: &Cron) -> Result<(), Exit> {
+/// Returns the timetable. Rejects an invalid one and warns of likely mistakes, without opening the store.
+fn validate_options(cron: &Cron) -> Result<Timetable, Exit> {
     let timetable = timetable::of(&cron.when).map_err(usage_error)?;
-    if let Some(warning) = timetable::default_zone_warning(&cron.when, &timetable) {
-        say::note(warning);
-    }
     for warning in [cron.promised.unused(), cron.when.unused()].into_iter().flatten() {
         say::note(warning);
     }
     if let Some(warning) = missing_program(cron) {
         say::note(warning);
     }
-    Ok(())
+    Ok(timetable)
 }
 
 /// Returns a warning if the program is missing or not executable, which would otherwise show only at its
@@ -140,7 +145,7 @@ async fn configure_and_start<P: Promise<Done = ()>>(
     schedule: ScheduleBuilder<P>,
     cron: &Cron,
     timing: &Timing,
-    command: SlotCommand,
+    mut command: SlotCommand,
 ) -> Result<Schedule, ScheduleError> {
     let when = &cron.when;
     let schedule = with_lease_options(schedule, &cron.holding, timing)

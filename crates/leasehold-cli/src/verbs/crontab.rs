@@ -3,6 +3,7 @@
 //! Each job becomes a schedule, as under `leasehold cron`, and all of them share one connection to the store.
 //! HUP or USR2 reloads the files. `--check` only validates and lists the jobs, and `--run` runs one by hand.
 
+mod admission;
 mod annotation;
 mod fields;
 mod file;
@@ -10,6 +11,7 @@ mod line;
 mod listing;
 mod options;
 mod problem;
+mod rivals;
 mod shell;
 mod sources;
 #[cfg(test)]
@@ -20,7 +22,7 @@ use super::{
     command_runner, cron, reaper_and_signals, schedule,
     scheduled::{REAP_TIMEOUT, SlotCommand, report_schedule_error, require_shared_store, usage_error},
     status::json,
-    timetable,
+    zone,
 };
 use crate::{
     ancestor,
@@ -36,13 +38,17 @@ use crate::{
     systemd,
 };
 use file::{Definition, Job, Reader};
-use futures_util::{FutureExt, future::OptionFuture};
+use futures_util::{
+    FutureExt,
+    future::{LocalBoxFuture, OptionFuture},
+};
 use leasehold::{
     LeaseName, Node,
     schedule::Schedule,
     store::{Capabilities, name::masked},
 };
 use problem::{Problem, Severity};
+use rivals::Lines;
 use rustix::process::{Signal, geteuid};
 use sources::LoadKind;
 use std::{collections::HashMap, sync::Arc, time::Duration};
@@ -87,11 +93,6 @@ fn load(crontab: &Crontab, kind: LoadKind) -> Result<Vec<Job>, Exit> {
             say::note(format_args!("{} has no jobs", path.display()));
         }
     }
-    if let Some(warning) =
-        jobs.iter().find_map(|job| timetable::default_zone_warning(&job.cron.when, &job.timetable))
-    {
-        say::note(warning);
-    }
     Ok(jobs)
 }
 
@@ -131,6 +132,12 @@ fn find_unsupported(jobs: &[Job], store: &Capabilities) -> Vec<Problem> {
 
 /// Runs `--check`: lists the jobs, after checking their options against the store if that can matter.
 async fn check(crontab: &Crontab, jobs: &[Job], common: Common) -> Result<Exit, Exit> {
+    if let Some(zone) = jobs.iter().find_map(|job| zone::of_host_if_missing(&job.cron.when, &job.timetable)) {
+        say::note(format_args!(
+            "the times have no time zone, and the clocks of this host do not show UTC, so a job that is new to \
+             the store will be refused: add --tz {zone}, or --tz UTC"
+        ));
+    }
     let mut options = jobs.iter().flat_map(|job| &job.options);
     let depends_on_store = options.any(|option| option.starts_with("--ttl=") || option == "--crash-witness");
     // SQLite supports every option, and opening it would create its file.
@@ -197,6 +204,7 @@ async fn serve(crontab: Crontab, jobs: Vec<Job>, common: Common, telemetry: &Obs
     let mut scheduler = Scheduler {
         crontab: crontab.clone(),
         telemetry,
+        lines: Lines::new(session.handle.clone()),
         session,
         node,
         reaper,
@@ -204,14 +212,27 @@ async fn serve(crontab: Crontab, jobs: Vec<Job>, common: Common, telemetry: &Obs
         draining: Vec::new(),
         grace: Duration::ZERO,
     };
-    let result = scheduler.serve(jobs, &mut signals).await;
+    let result = tokio::select! {
+        biased;
+        () = next_end_but_reload(&mut startup_signals) => Ok(()),
+        admitted = scheduler.admit(std::future::ready(Ok(jobs)), LoadKind::Initial) => match admitted {
+            Ok(jobs) => scheduler.serve(jobs, &mut signals).await,
+            Err(exit) => Err(exit),
+        },
+    };
 
     let schedules = scheduler.running.values().map(|job| &job.schedule).chain(&scheduler.draining);
     cron::drain(&crontab.draining, schedules, scheduler.grace, &mut signals).await;
-    scheduler.session.shut_down(&scheduler.node, scheduler.grace + REAP_TIMEOUT).await;
+    let shut_down = scheduler.session.shut_down(&scheduler.node, scheduler.grace + REAP_TIMEOUT);
+    tokio::join!(shut_down, scheduler.lines.leave());
     scheduler.reaper.settle().await;
     scheduler.session.finish();
     result.map(|()| Exit::Done)
+}
+
+/// Waits for a termination signal other than HUP, which asks for a reload even on a terminal.
+async fn next_end_but_reload(signals: &mut Signals) {
+    while signals.next_end().await == Signal::HUP {}
 }
 
 /// A job whose schedule has been started.
@@ -228,6 +249,7 @@ struct Scheduler<'a> {
     session: Session,
     node: Node,
     reaper: Reaper,
+    lines: Lines,
     running: HashMap<LeaseName, RunningJob>,
     /// Jobs that a reload has changed or removed, whose commands may still run.
     draining: Vec<Schedule>,
@@ -236,6 +258,24 @@ struct Scheduler<'a> {
 }
 
 impl Scheduler<'_> {
+    /// Returns a future that checks the `loaded` jobs against the store, and prints the errors. It does not
+    /// borrow the scheduler, which goes on meanwhile.
+    fn admit(
+        &self,
+        loaded: impl Future<Output = Result<Vec<Job>, Exit>> + 'static,
+        kind: LoadKind,
+    ) -> LocalBoxFuture<'static, Result<Vec<Job>, Exit>> {
+        let crontab = self.crontab.clone();
+        let store = self.session.handle.clone();
+        let applicant = self.lines.applicant();
+        Box::pin(async move {
+            let jobs = loaded.await?;
+            report(&find_unsupported(&jobs, store.capabilities()), &crontab)?;
+            let admitted = admission::admit(&store, &applicant, jobs, kind).await;
+            admitted.or_else(|problems| report(&problems, &crontab).and(Err(Exit::Usage)))
+        })
+    }
+
     /// Runs the jobs, and reloads them on request, until a termination signal arrives.
     async fn serve(&mut self, jobs: Vec<Job>, signals: &mut Signals) -> Result<(), Exit> {
         self.apply(self.prepare(jobs)?).await?;
@@ -248,7 +288,9 @@ impl Scheduler<'_> {
                         // Read on another thread, so that a large file or a hung disk cannot delay renewals.
                         // The result of an earlier read that is still running is discarded.
                         let crontab = self.crontab.clone();
-                        reload_task = Some(spawn_blocking(move || load(&crontab, LoadKind::Reload)));
+                        let reading = spawn_blocking(move || load(&crontab, LoadKind::Reload));
+                        let loaded = reading.map(|loaded| loaded.unwrap_or(Err(Exit::Internal)));
+                        reload_task = Some(self.admit(loaded, LoadKind::Reload));
                     }
                     Signal::TSTP => signals::pause(),
                     signal if signals.asks_to_end(signal) => return Ok(()),
@@ -256,7 +298,7 @@ impl Scheduler<'_> {
                 },
                 Some(loaded) = OptionFuture::from(reload_task.as_mut()) => {
                     reload_task = None;
-                    match loaded.unwrap_or(Err(Exit::Internal)).and_then(|jobs| self.prepare(jobs)) {
+                    match loaded.and_then(|jobs| self.prepare(jobs)) {
                         Ok(jobs) => self.apply(jobs).await?,
                         Err(_) => {
                             self.telemetry.set_reload_failed(true);
@@ -268,10 +310,9 @@ impl Scheduler<'_> {
         }
     }
 
-    /// Validates the jobs and builds their runners. It changes nothing, so a failed reload keeps the earlier
+    /// Builds the runners of the jobs. It changes nothing, so a failed reload keeps the earlier
     /// jobs.
     fn prepare(&self, jobs: Vec<Job>) -> Result<Vec<(Job, CommandRunner)>, Exit> {
-        report(&find_unsupported(&jobs, self.session.store.capabilities()), &self.crontab)?;
         let mut prepared = Vec::new();
         for job in jobs {
             let runner = self.runner_for(&job)?;
@@ -301,6 +342,7 @@ impl Scheduler<'_> {
     /// disturbed. On success, it tells systemd that the service is ready, and clears the metric of a failed
     /// reload. It fails if a schedule cannot be started.
     async fn apply(&mut self, jobs: Vec<(Job, CommandRunner)>) -> Result<(), Exit> {
+        self.lines.set(jobs.iter().map(|(job, _)| job));
         let definitions: HashMap<_, _> =
             jobs.iter().map(|(job, _)| (&job.cron.holding.name, &job.definition)).collect();
         let outdated =

@@ -13,9 +13,9 @@ use crate::{
     signals::Signals,
 };
 use leasehold::{
-    BoxError, LeaseName,
+    BoxError, LeaseName, StoreHandle,
     schedule::{Promise, Run, ScheduleBuilder, ScheduleError},
-    store::{Reach, Timing, Verb, schedule::StoredLedger},
+    store::{Reach, Retry, StoreError, Timing, Verb, schedule::StoredLedger},
 };
 use rustix::process::Signal;
 use std::{
@@ -25,10 +25,14 @@ use std::{
     },
     time::Duration,
 };
-use tokio::sync::mpsc;
+use tokio::{sync::mpsc, time::sleep};
 
 /// How long to allow for killing and reaping a command once its grace period has expired.
 pub(super) const REAP_TIMEOUT: Duration = Duration::from_secs(2);
+/// How many jobs are checked against the store at once, before they start.
+pub(super) const CONCURRENT_REQUESTS: usize = 16;
+/// The pause before [`ask_patiently`] repeats a request.
+const RETRY_PAUSE: Duration = Duration::from_secs(2);
 /// As in a shell, a command that is killed by signal N has the status 128 + N.
 const SIGNAL_STATUS_BASE: i32 = 128;
 
@@ -39,6 +43,8 @@ pub(super) struct SlotCommand {
     /// The number of running commands. It can exceed one if slots may overlap.
     running: Arc<AtomicUsize>,
     ends_tx: mpsc::UnboundedSender<CommandEnd>,
+    /// Whether a command that ends by itself with a failure may be run again for its slot.
+    repeats_failures: bool,
 }
 
 /// What the subcommand needs to know about a [`RunOutcome`] to decide whether and how to exit.
@@ -60,7 +66,7 @@ impl SlotCommand {
     ) -> (Self, mpsc::UnboundedReceiver<CommandEnd>) {
         runner.at_most_for = at_most_for;
         let (ends_tx, ends_rx) = mpsc::unbounded_channel();
-        (Self { runner, running: Arc::default(), ends_tx }, ends_rx)
+        (Self { runner, running: Arc::default(), ends_tx, repeats_failures: false }, ends_rx)
     }
 
     /// Redirects the command's standard output to standard error, to keep it out of `--json` output.
@@ -78,13 +84,14 @@ impl SlotCommand {
         self.running.load(Ordering::Relaxed) > 0
     }
 
-    /// Applies `--retry-pause` and `--on-failure` to `schedule`.
+    /// Applies the options for failures to this command and to `schedule`.
     pub(super) fn configure<P: Promise>(
-        &self,
+        &mut self,
         schedule: ScheduleBuilder<P>,
         name: &LeaseName,
         promised: &Promised,
     ) -> ScheduleBuilder<P> {
+        self.repeats_failures = promised.repeats_failures();
         let schedule = match promised.retry_pause {
             Some(pause) => schedule.retry_pause(pause),
             None => schedule,
@@ -102,6 +109,10 @@ impl SlotCommand {
         let outcome = runner.run(run.term(), &mut signals).await;
         if let Some(tail) = runner.stderr_tail() {
             run.keep_output(tail);
+        }
+        // Such a command is known to have run, and cron would not repeat it either.
+        if matches!(outcome, RunOutcome::Exited { on_request: false, .. }) && !self.repeats_failures {
+            run.decline_retry();
         }
         self.report_outcome(outcome)
     }
@@ -191,6 +202,29 @@ pub(super) fn require_shared_store(session: &Session) -> Result<(), Exit> {
         session.store.address()
     ));
     Err(Exit::Usage)
+}
+
+/// Makes a request for a check before a schedule starts, and repeats it for as long as the store is down.
+/// Returns `None` after any other error. The caller then does without its check, so that the schedule can start
+/// and outlast the fault.
+pub(super) async fn ask_patiently<T, F>(store: &StoreHandle, verb: Verb, request: impl Fn() -> F) -> Option<T>
+where
+    F: Future<Output = Result<T, StoreError>>,
+{
+    let mut has_warned = false;
+    loop {
+        match store.ask(verb, &request).await {
+            Ok(answer) => return Some(answer),
+            Err(error) if error.retry() != Retry::Soon => {
+                tracing::warn!(%error, "a job starts without a check against the store");
+                return None;
+            }
+            Err(error) if !has_warned => tracing::warn!(%error, "waiting for the store to check a job"),
+            Err(_) => {}
+        }
+        has_warned = true;
+        sleep(RETRY_PAUSE).await;
+    }
 }
 
 /// Reports a usage error.

@@ -164,7 +164,7 @@ async fn run_slot<P: Promise<Done = ()>>(
     schedule: ScheduleBuilder<P>,
     args: &Slot,
     timing: &Timing,
-    command: SlotCommand,
+    mut command: SlotCommand,
 ) -> Result<Option<SlotOutcome>, ScheduleError> {
     let mut schedule = with_lease_options(schedule, &args.holding, timing);
     if let Some(wait) = args.wait {

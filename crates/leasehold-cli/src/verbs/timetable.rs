@@ -3,7 +3,7 @@
 //! A *timetable* is the rule for when a job is due: a cron expression in a time zone, or an interval.
 
 use crate::cli::When;
-use jiff::{Timestamp, tz::TimeZone};
+use jiff::Timestamp;
 use leasehold::schedule::{Slot, Timetable};
 
 /// Returns the current wall-clock time in whole seconds.
@@ -33,23 +33,9 @@ pub(super) fn of_expression(expression: &str, zone: Option<&str>) -> Result<Time
 
 /// Returns whether the timetable uses `zone`. A cron timetable is displayed as `EXPRESSION in ZONE`, and an
 /// interval has no zone.
-fn is_in_zone(timetable: &Timetable, zone: &str) -> bool {
+pub(super) fn is_in_zone(timetable: &Timetable, zone: &str) -> bool {
     timetable
         .to_string()
         .rsplit_once(" in ")
         .is_some_and(|(_, actual_zone)| actual_zone.eq_ignore_ascii_case(zone))
-}
-
-/// Returns a warning if the timetable defaults to UTC while the host, and so its cron, uses another zone.
-pub(super) fn default_zone_warning(when: &When, timetable: &Timetable) -> Option<String> {
-    let expression = when.schedule.as_ref()?;
-    let has_explicit_zone = when.tz.is_some() || expression.contains("TZ=");
-    if has_explicit_zone || !is_in_zone(timetable, "UTC") {
-        return None;
-    }
-    let system_zone = TimeZone::system();
-    let host_zone = system_zone.iana_name().filter(|host_zone| !["UTC", "Etc/UTC"].contains(host_zone))?;
-    Some(format!(
-        "the schedule goes by the clocks of UTC, and those of this host show {host_zone}: say which by --tz"
-    ))
 }

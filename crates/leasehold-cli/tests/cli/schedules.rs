@@ -1,8 +1,11 @@
 //! `cron`, `slot`, `pause` and `resume`: each slot is run by one of many hosts.
 
 mod crontab;
+mod deploys;
 mod failures;
 mod operating;
+mod repeats;
+mod zones;
 
 use crate::{
     launch::{

@@ -19,7 +19,7 @@ use crate::{
 };
 use leasehold::{
     LeaseName,
-    schedule::Timetable,
+    schedule::{Slot, Timetable},
     store::{Timing, name::has_password},
 };
 use sha2::{Digest, Sha256};
@@ -42,6 +42,10 @@ const MISPLACED_ANNOTATION: &str =
 pub(super) struct Job {
     pub(super) file: Arc<str>,
     pub(super) line: usize,
+    /// When the file was last changed.
+    pub(super) changed_at: Slot,
+    /// The name that the line has without a `# leasehold:` comment. It stands for the time and the command.
+    pub(super) default_name: String,
     pub(super) cron: Cron,
     /// The options that were given, for `--check`.
     pub(super) options: Vec<String>,
@@ -132,7 +136,7 @@ impl<'a> Reader<'a> {
         let end_of_line = if bytes.contains(&b'\n') { b'\n' } else { b'\r' };
         for text in bytes.split(|byte| *byte == end_of_line) {
             self.file.line += 1;
-            if let Err(error) = self.read_line(text) {
+            if let Err(error) = self.read_line(text, source.changed_at) {
                 self.file.annotations = Annotations::default();
                 self.problems.push(Problem::new(Severity::Error, self.file.line, error));
             }
@@ -149,7 +153,7 @@ impl<'a> Reader<'a> {
         self.problems.push(Problem::new(Severity::Warning, self.file.line, text));
     }
 
-    fn read_line(&mut self, text: &[u8]) -> Result<(), String> {
+    fn read_line(&mut self, text: &[u8], changed_at: Slot) -> Result<(), String> {
         let FileState { line, annotations, .. } = &mut self.file;
         match line::parse(text, self.crontab.system)? {
             CrontabLine::Blank => annotations.on_blank(),
@@ -161,7 +165,7 @@ impl<'a> Reader<'a> {
             CrontabLine::Job(job) => {
                 let (words, problems) = annotations.take_for(*line, &job);
                 self.problems.extend(problems);
-                self.add_job(&job, &words)?;
+                self.add_job(&job, &words, changed_at)?;
             }
         }
         Ok(())
@@ -224,7 +228,7 @@ impl<'a> Reader<'a> {
 
     /// Validates a job and adds it, unless it is skipped with a warning. `words` come from its `# leasehold:`
     /// comment.
-    fn add_job(&mut self, job: &JobLine, words: &[String]) -> Result<(), String> {
+    fn add_job(&mut self, job: &JobLine, words: &[String], changed_at: Slot) -> Result<(), String> {
         let in_comment = |error| format!("in the comment above: {error}");
         // Check this first: a parse error would quote a fragment of the address, too short to be masked.
         if has_password(&job.expression) {
@@ -251,7 +255,8 @@ impl<'a> Reader<'a> {
 
         // Build the equivalent `cron` command line: the common defaults, the file's defaults, then the job's
         // options.
-        let name = given_name.cloned().unwrap_or_else(|| default_name(&timetable, job));
+        let default_name = default_name(&timetable, job);
+        let name = given_name.unwrap_or(&default_name);
         let mut arguments = vec![format!("{}{name}", self.crontab.prefix)];
         arguments.extend([&self.common_defaults, &self.file.defaults, options].concat());
         arguments.push(format!("--schedule={expression}"));
@@ -278,7 +283,17 @@ impl<'a> Reader<'a> {
             Definition { arguments, variables, input: job.input.clone().unwrap_or_default(), user };
         let file = self.file.path.clone();
         let line = self.file.line;
-        self.jobs.push(Job { file, line, cron, options: shown_options, timing, timetable, definition });
+        self.jobs.push(Job {
+            file,
+            line,
+            changed_at,
+            default_name,
+            cron,
+            options: shown_options,
+            timing,
+            timetable,
+            definition,
+        });
         Ok(())
     }
 

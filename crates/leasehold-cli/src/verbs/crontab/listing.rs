@@ -50,8 +50,8 @@ fn job_json(job: &Job) -> serde_json::Value {
 /// Returns how often the job is guaranteed to run each time it is due, spelled as for `--promise`.
 const fn promise(job: &Job) -> &'static str {
     match job.cron.promised.promise {
-        Promise::AtMostOnce => "at-most-once",
-        Promise::AtLeastOnce => "at-least-once",
+        Some(Promise::AtMostOnce) => "at-most-once",
+        Some(Promise::AtLeastOnce) | None => "at-least-once",
     }
 }
 

@@ -1,9 +1,11 @@
 //! Finds and reads the files of a crontab.
 
 use super::trust;
+use leasehold::schedule::Slot;
 use std::{
     fs::{self, File},
     io::{self, Read},
+    os::unix::fs::MetadataExt,
     path::{Path, PathBuf},
 };
 
@@ -25,6 +27,8 @@ pub(super) enum LoadKind {
 pub(super) struct Source {
     pub(super) path: String,
     pub(super) bytes: Vec<u8>,
+    /// When the file was last written or put in its place on this host.
+    pub(super) changed_at: Slot,
 }
 
 /// The files that were read, and warnings about those that were skipped.
@@ -126,7 +130,12 @@ impl Sources {
             return Err(io::Error::other("it is in UTF-16: save it as UTF-8"));
         }
 
-        self.files.push(Source { path: path.display().to_string(), bytes });
+        // Unlike the time of modification, this one is not copied along. A deploy may also just switch a link.
+        let links =
+            path.ancestors().filter_map(|part| part.symlink_metadata().ok()).filter(fs::Metadata::is_symlink);
+        let changed_at =
+            Slot::from_unix(links.map(|link| link.ctime()).fold(file.metadata()?.ctime(), i64::max));
+        self.files.push(Source { path: path.display().to_string(), bytes, changed_at });
         Ok(())
     }
 }

@@ -15,7 +15,11 @@ type ByLine<T> = Vec<(usize, T)>;
 /// Returns the jobs, and the line and severity of each problem.
 fn read(crontab: &Crontab, text: &str) -> (ByLine<super::Definition>, ByLine<Severity>) {
     let mut reader = Reader::new(crontab).unwrap();
-    reader.read(&Source { path: "jobs".into(), bytes: text.into() });
+    reader.read(&Source {
+        path: "jobs".into(),
+        bytes: text.into(),
+        changed_at: crate::verbs::timetable::now(),
+    });
     assert!(reader.problems.iter().all(|problem| &*problem.file == "jobs" && !problem.text.is_empty()));
     let problems = reader.problems.iter().map(|problem| (problem.line, problem.severity)).collect();
     (reader.jobs.into_iter().map(|job| (job.line, job.definition)).collect(), problems)
