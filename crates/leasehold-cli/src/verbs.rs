@@ -26,6 +26,7 @@ mod status;
 mod timetable;
 mod ui;
 mod watch;
+mod zone;
 
 use crate::{
     ancestor,

@@ -1,5 +1,7 @@
 //! A rolling upgrade and its rollback: the program of a release and this one work on the same store.
 
+mod crontab;
+
 use crate::{
     balance::Group,
     launch::{JOB, Running, json_lines, leasehold, output, program, with_env_of},

@@ -188,8 +188,9 @@ impl<'a> Replica<'a> {
         );
         fs::write(files.path(&format!("{replica}.sh")), script).unwrap();
         let jitter = self.jitter().as_millis();
-        let crontab =
-            format!("# leasehold: job --jitter {jitter}ms --at-most-for 10s\n@every 2s . ./{replica}.sh\n");
+        // The hosts must have the same line, or the one that starts first would stand by.
+        let options = format!("--jitter {jitter}ms --at-most-for 10s --attempts 5");
+        let crontab = format!("# leasehold: job {options}\n@every 2s . ./$LEASEHOLD_REPLICA.sh\n");
         fs::write(files.path(replica), crontab).unwrap();
         let mut command = files.leasehold(["crontab", replica]);
         command.env("PSQL", self.account.psql().await).env("URL", &self.account.url);
