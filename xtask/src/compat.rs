@@ -12,13 +12,8 @@ use std::process::Command;
 use anyhow::{Result, ensure};
 
 pub(crate) use release::{LAST, Release};
-use release::{
-    OLDEST_IN_A_FLEET, WITH_PACKS, WITHOUT_BARRIERS, WITHOUT_HISTORIES, WITHOUT_MESSAGES, WITHOUT_SHARERS,
-};
 
 const LAST_VARIABLE: &str = "LEASEHOLD_RELEASED";
-const WITHOUT_BARRIERS_VARIABLE: &str = "LEASEHOLD_RELEASED_CDFD798";
-const WITHOUT_SHARERS_VARIABLE: &str = "LEASEHOLD_RELEASED_427325E";
 
 /// The step `api` of `check`, once the documentation is built.
 pub(crate) fn api() -> Result<()> {
@@ -35,21 +30,10 @@ pub(crate) fn semver() -> Result<&'static str> {
     with_history(semver::check)
 }
 
-/// Builds the programs of earlier releases for the tests of mixed fleets. Without them, those report an unmet
+/// Builds the programs of the last release for the tests of mixed fleets. Without them, those report an unmet
 /// need.
 pub(crate) fn provide_releases(tests: &mut Command) -> Result<()> {
-    for (variable, release) in [
-        (LAST_VARIABLE, LAST),
-        (WITHOUT_BARRIERS_VARIABLE, WITHOUT_BARRIERS),
-        (WITHOUT_SHARERS_VARIABLE, WITHOUT_SHARERS),
-        ("LEASEHOLD_RELEASED_DD4909C", WITH_PACKS),
-        ("LEASEHOLD_RELEASED_7C64444", WITHOUT_HISTORIES),
-        ("LEASEHOLD_RELEASED_DCC7307", WITHOUT_MESSAGES),
-        ("LEASEHOLD_RELEASED_393A635", OLDEST_IN_A_FLEET),
-    ] {
-        provide(tests, variable, &release)?;
-    }
-    Ok(())
+    provide(tests, &LAST)
 }
 
 /// Builds today's benchmarks for a release with these arguments of cargo, and returns the folder of the
@@ -71,17 +55,14 @@ pub(crate) fn released_benchmarks(release: &Release, build: &[&str]) -> Result<P
     Ok(products)
 }
 
-/// Like [`provide_releases`], but only `leasehold` of the last release, and of the last ones without barriers
-/// and sharers.
+/// Like [`provide_releases`], but only `leasehold`.
 pub(crate) fn provide_programs_for_chaos(tests: &mut Command) -> Result<()> {
-    provide(tests, LAST_VARIABLE, &LAST.only_leasehold())?;
-    provide(tests, WITHOUT_BARRIERS_VARIABLE, &WITHOUT_BARRIERS)?;
-    provide(tests, WITHOUT_SHARERS_VARIABLE, &WITHOUT_SHARERS.only_leasehold())
+    provide(tests, &LAST.only_leasehold())
 }
 
-fn provide(tests: &mut Command, variable: &str, release: &Release) -> Result<()> {
-    if std::env::var_os(variable).is_none() && release.is_in_history() {
-        tests.env(variable, release.program()?);
+fn provide(tests: &mut Command, release: &Release) -> Result<()> {
+    if std::env::var_os(LAST_VARIABLE).is_none() && release.is_in_history() {
+        tests.env(LAST_VARIABLE, release.program()?);
     }
     Ok(())
 }

@@ -88,30 +88,19 @@ async fn the_counter_listens_where_its_variable_says_with_and_without_its_argume
     }
 }
 
-/// `cargo xtask release` builds the programs of a release, and names one of them in `variable`.
-async fn share_counters_with(variable: &str) {
-    let Some(program) = std::env::var_os(variable) else {
+/// `cargo xtask release` builds the programs of the last release.
+#[tokio::test]
+#[ignore = "needs the programs of the last release"]
+async fn extended_this_version_and_the_last_release_call_each_other() {
+    let Some(program) = std::env::var_os("LEASEHOLD_RELEASED") else {
         eprintln!("\nunmet need: the programs of a release; run `cargo xtask release` in a full git clone");
-        panic!("{variable} is not set");
+        panic!("LEASEHOLD_RELEASED is not set");
     };
     for ours in [COUNTER, OLD_FORM].map(Path::new) {
         let released = Path::new(&program).with_file_name(ours.file_name().unwrap());
         share_a_counter(&released, ours).await;
         share_a_counter(ours, &released).await;
     }
-}
-
-#[tokio::test]
-#[ignore = "needs the programs of the last release"]
-async fn extended_this_version_and_the_last_release_call_each_other() {
-    share_counters_with("LEASEHOLD_RELEASED").await;
-}
-
-/// That release has no streams of calls.
-#[tokio::test]
-#[ignore = "needs the programs of release 0.1.4"]
-async fn extended_this_version_and_0_1_4_call_each_other() {
-    share_counters_with("LEASEHOLD_RELEASED_DCC7307").await;
 }
 
 const FILES: &str =

@@ -39,44 +39,6 @@ pub(crate) const LAST: Release = Release {
     targets: "--bin=leasehold --bin=counter --bin=counter-0-1-3 --example=entities --example=messages --example=histories --example=changes",
     added: &[ENTITIES, MESSAGES, HISTORIES, CHANGES],
 };
-/// Only this release's sharers keep no records of their seats, and heed neither barriers nor lulls.
-pub(super) const WITHOUT_BARRIERS: Release = Release {
-    commit: "cdfd79851e7488d351532fbaa75e90548fbbe763",
-    targets: "--bin=leasehold --example=lease",
-    added: &[],
-};
-/// The last release that knows no shared terms, loads or invitations, and whose groups do not try to reach
-/// one that replaces them.
-pub(super) const WITHOUT_SHARERS: Release = Release {
-    commit: "427325e3136540d36f13d85669c61b774f6b3d36",
-    targets: "--bin=leasehold --example=entities --example=changes",
-    added: &[ENTITIES, CHANGES],
-};
-/// Only this release's replicas pack receipts on PostgreSQL, and mark the ids of their calls.
-pub(super) const WITH_PACKS: Release = Release {
-    commit: "dd4909c065fd8b61ac6ea894aa53e1dd89a3d685",
-    targets: "--example=entities --example=histories",
-    added: &[ENTITIES, HISTORIES],
-};
-/// Only this release's replicas send messages by the earlier functions of PostgreSQL, which an upgrade must
-/// keep.
-pub(super) const WITHOUT_HISTORIES: Release = Release {
-    commit: "7c64444ef89aca0eb8c0d9e2cf6aec2194cabe98",
-    targets: "--example=entities --example=messages",
-    added: &[ENTITIES, MESSAGES],
-};
-/// The last release whose replicas have neither messages nor streams of calls.
-pub(super) const WITHOUT_MESSAGES: Release = Release {
-    commit: "dcc73074a87eeed101a6e4128560ffbfc3864df4",
-    targets: "--bin=counter --bin=counter-0-1-3 --example=entities",
-    added: &[ENTITIES],
-};
-/// The first release with today's layouts.
-pub(super) const OLDEST_IN_A_FLEET: Release = Release {
-    commit: "393a63549bdc22546d9033d71919d45fdcb305f5",
-    targets: "--bin=leasehold --example=invoices",
-    added: &[],
-};
 
 impl Release {
     /// Looks a version up in the table of releases. The result has a source, but no programs.

@@ -56,7 +56,7 @@ pub(super) fn run(tier: Tier, selection: &Selection, report: &mut Report) -> Res
         && (selection.is_whole() || selection.mentions("fleet") || selection.mentions("release"))
     {
         report
-            .timed("build of earlier releases", |_| crate::compat::provide_releases(&mut nextest.releases))?;
+            .timed("build of the last release", |_| crate::compat::provide_releases(&mut nextest.releases))?;
     }
 
     let mut is_sound = true;

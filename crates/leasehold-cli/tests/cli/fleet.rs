@@ -3,8 +3,7 @@
 mod crontab;
 
 use crate::{
-    balance::Group,
-    launch::{JOB, Running, json_lines, leasehold, output, program, with_env_of},
+    launch::{JOB, Running, Store, json_lines, leasehold, output, program, with_env_of},
     site::patient,
 };
 use leasehold_testkit::{postgres::Postgres, redis::Redis, steps::blocking_eventually};
@@ -19,14 +18,6 @@ use std::{
 const LEADS: &str = r#"trap 'echo "from $LEASEHOLD_REPLICA" >"$LEASEHOLD_NOTE_OUT"; exit 0' TERM
     echo $LEASEHOLD_FENCE $LEASEHOLD_PREDECESSOR $(cat "${LEASEHOLD_NOTE_IN-/dev/null}")
     while :; do sleep 0.05; done"#;
-
-/// The latest of the features that a release has.
-#[derive(Clone, Copy)]
-enum Features {
-    Schedules,
-    GroupsAndSemaphores,
-    SharedTerms,
-}
 
 struct Host<'a> {
     name: &'static str,
@@ -159,53 +150,6 @@ fn share_a_group(first: &Host<'_>, second: &Host<'_>) {
     on_second.stop();
 }
 
-/// Members of 0.1.7 and of this version replace each other, and are then rolled back to the election that their shards replace.
-fn replace_a_lease(old: &Host<'_>, new: &Host<'_>) {
-    let log = tempfile::NamedTempFile::new().unwrap();
-    let start = |host: &Host<'_>, line| {
-        let note = |what| format!("echo {what} $LEASEHOLD_REPLICA >>'{}'", log.path().display());
-        let script = format!(
-            "trap \"{}; exit\" TERM; {}; echo runs; while :; do sleep 0.05; done",
-            note("end"),
-            note("begin")
-        );
-        let mut command = host.command(line);
-        // A member waits for a successor of the other release for a part of its grace, in vain.
-        command.args(["--ttl=180s", "--grace=3s", "--replica", host.name, "--", "sh", "-c", &script]);
-        Running::start(command)
-    };
-    let waits = |host: &Host<'_>| {
-        blocking_eventually("it waits for the lease", || {
-            let out = new.exits(0, "status former --json");
-            json_lines(&out).iter().any(|status| {
-                status["candidates"]
-                    .as_array()
-                    .into_iter()
-                    .flatten()
-                    .any(|entry| entry["replica"] == host.name)
-            })
-        });
-    };
-    let member = "elect former --shards=1 --replacing-lease";
-    let mut running = start(old, member);
-    running.expect_line("runs");
-    for next in [new, old, new] {
-        let joined = start(next, member);
-        waits(next);
-        std::mem::replace(&mut running, joined).stop();
-        running.expect_line("runs");
-    }
-    // It starts only now, because it may get the lease whenever that passes from one release to the other.
-    let single = Host { name: "single", program: old.program.clone(), url: old.url };
-    let mut on_single = start(&single, "elect former");
-    waits(&single);
-    running.stop();
-    on_single.expect_line("runs");
-    on_single.stop();
-    let expected = ["old", "new", "old", "new", "single"].map(|name| format!("begin {name}\nend {name}\n"));
-    assert_eq!(fs::read_to_string(log.path()).unwrap(), expected.concat());
-}
-
 /// Members of both programs share the lease that their shards replace. Its election leads only when both have stopped.
 fn share_a_replaced_lease(first: &Host<'_>, second: &Host<'_>) {
     let name = format!("former-of-{}", first.name);
@@ -280,16 +224,16 @@ fn share_failures(old: &Host<'_>, new: &Host<'_>) {
     assert!(runs[1]["failed_attempts"][1]["stderr"].as_str().unwrap().contains("/no/such"), "{history}");
 }
 
-/// `cargo xtask release` builds the program of a release, and names it in `variable`.
-fn released_program(variable: &str) -> String {
-    std::env::var(variable).unwrap_or_else(|_| {
+/// `cargo xtask release` builds the program of the last release.
+fn released_program() -> String {
+    std::env::var("LEASEHOLD_RELEASED").unwrap_or_else(|_| {
         eprintln!("\nunmet need: the program of a release; run `cargo xtask release` in a full git clone");
-        panic!("{variable} is not set");
+        panic!("LEASEHOLD_RELEASED is not set");
     })
 }
 
-fn upgrade_and_roll_back(variable: &str, features: Features, url: &str) {
-    let old = Host { name: "old", program: released_program(variable), url };
+fn upgrade_and_roll_back(url: &str) {
+    let old = Host { name: "old", program: released_program(), url };
     let new = Host { name: "new", program: env!("CARGO_BIN_EXE_leasehold").to_owned(), url };
     assert_ne!(old.exits(0, "--version"), new.exits(0, "--version"));
     if url.starts_with("postgres") {
@@ -298,50 +242,19 @@ fn upgrade_and_roll_back(variable: &str, features: Features, url: &str) {
     share_an_election(&old, &new);
     share_a_schedule(&old, &new);
     share_failures(&old, &new);
-    let both_orders = [(&old, &new), (&new, &old)];
-    match features {
-        Features::Schedules => return,
-        Features::GroupsAndSemaphores => replace_a_lease(&old, &new),
-        Features::SharedTerms => {
-            for (first, second) in both_orders {
-                share_a_term(first, second);
-                share_a_replaced_lease(first, second);
-            }
-        }
-    }
-    for (first, second) in both_orders {
+    for (first, second) in [(&old, &new), (&new, &old)] {
+        share_a_term(first, second);
+        share_a_replaced_lease(first, second);
         share_a_group(first, second);
         share_a_semaphore(first, second);
     }
-}
-
-#[test]
-#[ignore = "needs Redis, and the program of a release"]
-fn extended_a_group_with_0_1_7_rests_and_balances_by_load_once_that_has_left() {
-    let program = released_program("LEASEHOLD_RELEASED_427325E");
-    let group = Group::new(12);
-    let old = Host { name: "old", program, url: &group.url };
-    let on_old = ["old-0", "old-1"].map(|id| group.start(old.command("elect"), id));
-    let _on_new = ["new-0", "new-1"].map(|id| group.start_by_load(id));
-    group.wait_until_even(4);
-    let heavy = [group.shards_of("new-0")[0]];
-    group.set_loads(&heavy);
-    let before = group.terms().len();
-    group.wait_for_published_load(heavy[0]);
-    group.wait_for_rest();
-    assert_eq!(group.terms().len(), before, "shards have moved: {:?}", group.terms());
-    old.exits(0, "status");
-
-    on_old.into_iter().for_each(|mut member| member.stop());
-    group.wait_until("the heavy shard is nearly alone", || group.busiest(&heavy) <= 22);
-    group.wait_for_rest();
 }
 
 /// Lines up waiters of both programs in turn, so many that the last new ones sleep, and lets each run once.
 /// `sleepers` asks the server how many processes listen for wake-ups.
 fn share_a_long_queue(url: &str, sleepers: impl Fn() -> usize) {
     const WAITERS: usize = 28;
-    let old = Host { name: "old", program: released_program("LEASEHOLD_RELEASED"), url };
+    let old = Host { name: "old", program: released_program(), url };
     let new = Host { name: "new", program: env!("CARGO_BIN_EXE_leasehold").to_owned(), url };
     if url.starts_with("postgres") {
         old.exits(0, "doctor --migrate");
@@ -392,42 +305,22 @@ async fn extended_waiters_sleep_beside_those_of_the_last_release_on_postgres() {
     share_a_long_queue(&patient(&server.url()), || server.sql(listeners).parse().unwrap());
 }
 
-macro_rules! on_each_store {
-    ($name:ident, $variable:literal, $features:ident) => {
-        mod $name {
-            use crate::{
-                fleet::{Features, upgrade_and_roll_back},
-                launch::Store,
-                site::patient,
-            };
-            use leasehold_testkit::{postgres::Postgres, redis::Redis};
-
-            #[test]
-            #[ignore = "needs the program of a release"]
-            fn sqlite() {
-                upgrade_and_roll_back($variable, Features::$features, &Store::new().url());
-            }
-
-            #[tokio::test]
-            #[ignore = "needs Redis, and the program of a release"]
-            async fn redis() {
-                let server = Redis::new().start().await.unwrap();
-                upgrade_and_roll_back($variable, Features::$features, &patient(&server.url()));
-            }
-
-            #[tokio::test]
-            #[ignore = "needs PostgreSQL, and the program of a release"]
-            async fn postgres() {
-                let server = Postgres::new().start().await.unwrap();
-                upgrade_and_roll_back($variable, Features::$features, &patient(&server.url()));
-            }
-        }
-    };
+#[test]
+#[ignore = "needs the program of a release"]
+fn extended_with_the_last_release_on_sqlite() {
+    upgrade_and_roll_back(&Store::new().url());
 }
 
-mod extended {
-    on_each_store!(with_the_last_release, "LEASEHOLD_RELEASED", SharedTerms);
-    on_each_store!(with_cdfd798, "LEASEHOLD_RELEASED_CDFD798", SharedTerms);
-    on_each_store!(with_427325e, "LEASEHOLD_RELEASED_427325E", GroupsAndSemaphores);
-    on_each_store!(with_393a635, "LEASEHOLD_RELEASED_393A635", Schedules);
+#[tokio::test]
+#[ignore = "needs Redis, and the program of a release"]
+async fn extended_with_the_last_release_on_redis() {
+    let server = Redis::new().start().await.unwrap();
+    upgrade_and_roll_back(&patient(&server.url()));
+}
+
+#[tokio::test]
+#[ignore = "needs PostgreSQL, and the program of a release"]
+async fn extended_with_the_last_release_on_postgres() {
+    let server = Postgres::new().start().await.unwrap();
+    upgrade_and_roll_back(&patient(&server.url()));
 }

@@ -11,7 +11,7 @@
 //! | `revisions` | which tables are refused, also after a restore; installations over those of an earlier and of a later release |
 //! | `ownership`, `replication` | what an upgrade keeps: owners, rights, and a logical replication |
 //! | `calls`, `streams`, `progress` | the recorded calls of 0.1.4, of 0.1.5, and of later releases |
-//! | `fleet` | a rolling upgrade and its rollback; one from 0.1.4 with transfers by message |
+//! | `fleet` | a rolling upgrade and its rollback |
 //! | `fleet_mail` | one in which both versions have messages, timers and tasks |
 //! | `fleet_history` | one in which both versions keep histories, and pass the ids of calls on |
 //! | `fleet_change` | one in which a group of either version replaces a group of the other |
@@ -43,14 +43,12 @@ mod streams;
 #[path = "../../../leasehold-service/tests/it/formats/wire.rs"]
 mod wire;
 
-use leasehold_service::Reply;
 use leasehold_testkit::{
     postgres::PostgresServer,
     process::{Process, is_role},
     steps::PATIENCE,
 };
 use mail_program::Letter;
-use program::{Cart, Msg};
 use std::{
     os::unix::process::CommandExt,
     path::PathBuf,
@@ -64,12 +62,6 @@ const WITH_HISTORIES: &str = "dd4909c";
 const WITH_BULK_SENDS: &str = "427325e";
 const WITH_KEPT_FIELDS: &str = "cdfd798";
 const WITH_FILTERS: &str = "402b3d5";
-/// The variables in which `cargo xtask release` names a program of a release.
-const LAST: &str = "LEASEHOLD_RELEASED";
-const LAST_WITHOUT_SHARERS: &str = "LEASEHOLD_RELEASED_427325E";
-const LAST_WITH_PACKS: &str = "LEASEHOLD_RELEASED_DD4909C";
-const LAST_WITHOUT_HISTORIES: &str = "LEASEHOLD_RELEASED_7C64444";
-const LAST_WITHOUT_MESSAGES: &str = "LEASEHOLD_RELEASED_DCC7307";
 const CHANGE_ROLE: &str = "released::role_of_change_program";
 const FIELDS_ROLE: &str = "released::role_of_fields_program";
 const HISTORY_ROLE: &str = "released::role_of_history_program";
@@ -92,7 +84,6 @@ fn url_of(server: &PostgresServer, role: &str) -> String {
 #[ignore = "a process that other tests start"]
 fn role_of_program() {
     if is_role(ROLE) {
-        program::SEND.get_or_init(|| |turn, to, item| turn.send::<Cart>(to, Msg::Add(item, Reply::none())));
         program::main().unwrap();
     }
 }

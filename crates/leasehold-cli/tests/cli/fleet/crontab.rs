@@ -57,7 +57,7 @@ impl Fleet<'_> {
 }
 
 fn upgrade_and_roll_back(files: &Store, url: &str) {
-    let old = &*released_program("LEASEHOLD_RELEASED");
+    let old = &*released_program();
     let new = env!("CARGO_BIN_EXE_leasehold");
     let fleet = Fleet { files, url };
     if url.starts_with("postgres") {

@@ -1,26 +1,22 @@
 //! A rolling upgrade and its rollback: replicas of a release and of this version serve one group.
 
 use super::{
-    LAST, LAST_WITHOUT_MESSAGES, ROLE, Replica,
+    ROLE, Replica,
     program::{BUSY_KEYS, SHARDS},
     url_of,
 };
 use crate::cluster::{Cluster, Database};
-use leasehold::shards::Layout;
 use leasehold_testkit::{
     process::Process,
     steps::{PATIENCE, eventually},
 };
-use rand::{RngExt, SeedableRng, rngs::StdRng, seq::IndexedRandom};
 use std::{path::PathBuf, process::Command};
 
-const ACCOUNTS: [&str; 10] = ["a", "b", "c", "d", "e", "f", "g", "h", "i", "j"];
-
-/// `release` is the variable that names one of its programs.
-pub(super) fn released(release: &str, example: &str) -> Command {
-    let Some(program) = std::env::var_os(release) else {
+/// A program of the last release, which `cargo xtask release` builds.
+pub(super) fn released(example: &str) -> Command {
+    let Some(program) = std::env::var_os("LEASEHOLD_RELEASED") else {
         eprintln!("\nunmet need: the programs of a release; run `cargo xtask release` in a full git clone");
-        panic!("{release} is not set");
+        panic!("LEASEHOLD_RELEASED is not set");
     };
     Command::new(PathBuf::from(program).with_file_name("examples").join(example))
 }
@@ -28,13 +24,6 @@ pub(super) fn released(release: &str, example: &str) -> Command {
 pub(super) async fn install(mut program: Command, url: &str) {
     let mut process = Process::spawn(program.env("DATABASE", url).env("INSTALL", "1")).unwrap();
     assert!(process.exit(PATIENCE).await.success(), "{}", process.report());
-}
-
-/// This version starts on the tables of the last release as they are, and needs older ones migrated.
-pub(super) async fn migrate_if_too_old(release: &str, owner: &str) {
-    if release != LAST {
-        install(Process::role(ROLE), owner).await;
-    }
 }
 
 pub(super) async fn until_it_leads_all(replica: &mut Replica) {
@@ -69,13 +58,12 @@ async fn stop_writer(mut replica: Replica, name: &str) -> Vec<String> {
     (0..rounds).map(|round| format!("{name}-{round}")).collect()
 }
 
-async fn upgrade_and_roll_back(cluster: &Cluster, release: &str) {
-    let released = || released(release, "entities");
-    let (url, owner) = &install_release(cluster, release).await;
+async fn upgrade_and_roll_back(cluster: &Cluster) {
+    let released = || released("entities");
+    let (url, owner) = &install_release(cluster).await;
     let mut old = Replica::start(released(), "old", url).await;
     until_it_leads_all(&mut old).await;
     old.ask("write").await;
-    migrate_if_too_old(release, owner).await;
     let mut new = Replica::of_this_version("new", url).await;
     new.ask("write").await;
     hand_over(&mut old, &mut new, "ada").await;
@@ -113,70 +101,9 @@ async fn upgrade_and_roll_back(cluster: &Cluster, release: &str) {
     old.stop().await;
 }
 
-/// Who has paid which amount to whom.
-type Transfer = (&'static str, String, &'static str);
-
-/// Tries 100 random transfers, and returns those that were confirmed. The others must have had no effect.
-async fn transfer(replica: &mut Replica, random: &mut StdRng) -> Vec<Transfer> {
-    let mut confirmed = Vec::new();
-    for _ in 0..50 {
-        let [a, b] = ACCOUNTS.sample_array(random).unwrap();
-        for (from, to) in [(a, b), (b, a)] {
-            let amount = random.random_range(1..1_000_000).to_string();
-            let answer = replica.ask(&format!("transfer {from} {amount} {to}")).await;
-            confirmed.extend((answer == "Ok(())").then_some((from, amount, to)));
-        }
-    }
-    confirmed
-}
-
-/// Release 0.1.4 refuses transfers, and leaves the messages to its shards waiting.
-async fn upgrade_with_transfers(cluster: &Cluster) {
-    let released = || released(LAST_WITHOUT_MESSAGES, "entities");
-    let (url, owner) = &install_release(cluster, LAST_WITHOUT_MESSAGES).await;
-    let (random, layout) = (&mut StdRng::seed_from_u64(1), Layout::new("carts", SHARDS).unwrap());
-    let mut first = Replica::start(released(), "old", url).await;
-    first.ask("write").await;
-    install(Process::role(ROLE), owner).await;
-    stop_writer(first, "old").await;
-    let mut old = Replica::start(released(), "old", url).await;
-    until_it_leads_all(&mut old).await;
-    let mut new = Replica::of_this_version("new", url).await;
-    eventually("each leads a shard", async || new.ask("leading").await == "1").await;
-
-    let mut confirmed = transfer(&mut new, random).await;
-    let of_new = layout.shard_of(confirmed[0].0);
-    let waiting = confirmed.iter().filter(|(_, _, to)| layout.shard_of(to) != of_new).count();
-    assert!(0 < waiting && waiting < confirmed.len(), "{confirmed:?}");
-    cluster.until("SELECT count(*) FROM @message", &waiting.to_string()).await;
-
-    // The release starts beside waiting messages, gets the shard that they wait for, and is then replaced.
-    let mut last_old = Replica::start(released(), "old-again", url).await;
-    confirmed.extend(tokio::join!(transfer(&mut new, random), old.stop()).0);
-    eventually("it leads a shard", async || last_old.ask("leading").await == "1").await;
-    confirmed.extend(transfer(&mut new, random).await);
-    let mut last_new = Replica::of_this_version("new-again", url).await;
-    confirmed.extend(tokio::join!(transfer(&mut new, random), last_old.stop()).0);
-    let after_rollout = transfer(&mut last_new, random).await;
-    assert_eq!(after_rollout.len(), 100);
-    confirmed.extend(after_rollout);
-
-    cluster.until("SELECT count(*) FROM @message", "0").await;
-    for key in ACCOUNTS {
-        let debits =
-            confirmed.iter().filter(|(from, ..)| *from == key).map(|(_, amount, _)| format!("-{amount}"));
-        let credits = confirmed.iter().filter(|(.., to)| *to == key).map(|(_, amount, _)| amount.clone());
-        let (mut expected, mut stored) = (debits.chain(credits).collect::<Vec<_>>(), cluster.stored(key));
-        expected.sort();
-        stored.sort();
-        assert_eq!(stored, expected, "a transfer of {key} was lost or doubled");
-    }
-    tokio::join!(new.stop(), last_new.stop());
-}
-
 /// Lets the release install its tables. Returns the addresses for replicas and for the owner of the tables.
-pub(super) async fn install_release(cluster: &Cluster, release: &str) -> (String, String) {
-    let released = || released(release, "entities");
+pub(super) async fn install_release(cluster: &Cluster) -> (String, String) {
+    let released = || released("entities");
     let Database::Postgres(server) = &cluster.database else {
         let url = format!("{}?busy_timeout=30s", cluster.url());
         install(released(), &url).await;
@@ -191,25 +118,11 @@ pub(super) async fn install_release(cluster: &Cluster, release: &str) -> (String
 #[tokio::test]
 #[ignore = "needs the programs of the last release"]
 async fn extended_on_sqlite() {
-    upgrade_and_roll_back(&Cluster::sqlite(), LAST).await;
-}
-
-#[tokio::test]
-#[ignore = "needs the programs of release 0.1.4"]
-async fn extended_with_0_1_4_on_sqlite() {
-    upgrade_and_roll_back(&Cluster::sqlite(), LAST_WITHOUT_MESSAGES).await;
-    upgrade_with_transfers(&Cluster::sqlite()).await;
+    upgrade_and_roll_back(&Cluster::sqlite()).await;
 }
 
 #[tokio::test]
 #[ignore = "needs the programs of the last release"]
 async fn extended_on_postgres() {
-    upgrade_and_roll_back(&Cluster::postgres().await, LAST).await;
-}
-
-#[tokio::test]
-#[ignore = "needs the programs of release 0.1.4"]
-async fn extended_with_0_1_4_on_postgres() {
-    upgrade_and_roll_back(&Cluster::postgres().await, LAST_WITHOUT_MESSAGES).await;
-    upgrade_with_transfers(&Cluster::postgres().await).await;
+    upgrade_and_roll_back(&Cluster::postgres().await).await;
 }

@@ -1,20 +1,15 @@
 //! A group of one version replaces a group of the other, and is rolled back.
 
 use super::{
-    CHANGE_ROLE, LAST, LAST_WITHOUT_SHARERS, Replica,
+    CHANGE_ROLE, Replica,
     fleet::{install_release, released},
 };
 use crate::cluster::Cluster;
 use leasehold_testkit::{process::Process, steps::eventually};
 use std::process::Command;
 
-async fn replace_and_roll_back(
-    cluster: &Cluster,
-    release: &str,
-    mut former: Command,
-    mut successor: Command,
-) {
-    let (url, _) = &install_release(cluster, release).await;
+async fn replace_and_roll_back(cluster: &Cluster, mut former: Command, mut successor: Command) {
+    let (url, _) = &install_release(cluster).await;
     former.env("SHARDS", "2");
     let mut former = Replica::start(former, "former", url).await;
     assert_eq!(former.ask("add ada 1 first").await, "1");
@@ -37,34 +32,21 @@ async fn replace_and_roll_back(
     former.stop().await;
 }
 
-async fn in_both_directions(cluster: impl AsyncFn() -> Cluster, release: &str) {
-    let old = || released(release, "changes");
+async fn in_both_directions(cluster: impl AsyncFn() -> Cluster) {
+    let old = || released("changes");
     let new = || Process::role(CHANGE_ROLE);
-    replace_and_roll_back(&cluster().await, release, old(), new()).await;
-    replace_and_roll_back(&cluster().await, release, new(), old()).await;
+    replace_and_roll_back(&cluster().await, old(), new()).await;
+    replace_and_roll_back(&cluster().await, new(), old()).await;
 }
 
 #[tokio::test]
 #[ignore = "needs the programs of the last release"]
 async fn extended_on_sqlite() {
-    Box::pin(in_both_directions(async || Cluster::sqlite(), LAST)).await;
+    Box::pin(in_both_directions(async || Cluster::sqlite())).await;
 }
 
 #[tokio::test]
 #[ignore = "needs PostgreSQL, and the programs of the last release"]
 async fn extended_on_postgres() {
-    Box::pin(in_both_directions(Cluster::postgres, LAST)).await;
-}
-
-/// A group of that release never tries to reach its successor, which must take the kind all the same.
-#[tokio::test]
-#[ignore = "needs the programs of release 0.1.7"]
-async fn extended_with_0_1_7_on_sqlite() {
-    Box::pin(in_both_directions(async || Cluster::sqlite(), LAST_WITHOUT_SHARERS)).await;
-}
-
-#[tokio::test]
-#[ignore = "needs PostgreSQL, and the programs of release 0.1.7"]
-async fn extended_with_0_1_7_on_postgres() {
-    Box::pin(in_both_directions(Cluster::postgres, LAST_WITHOUT_SHARERS)).await;
+    Box::pin(in_both_directions(Cluster::postgres)).await;
 }

@@ -1,7 +1,7 @@
 //! Both versions append to the same histories, erase them, and pass the ids of their calls on.
 
 use super::{
-    LAST, LAST_WITH_PACKS, ROLE, Replica,
+    ROLE, Replica,
     fleet::{install, install_release, released, until_it_leads_all},
     history_program::LEDGER,
 };
@@ -9,7 +9,7 @@ use crate::cluster::Cluster;
 use leasehold_testkit::process::Process;
 
 const MESSAGES: &str = "SELECT count(*) FROM @message";
-/// So many calls at once share commits, whose receipts release 0.1.6 would pack.
+/// So many calls at once share commits.
 const ORDERS: usize = 50;
 
 async fn take_all(to: &mut Replica, from: &mut Replica) {
@@ -77,13 +77,13 @@ async fn book_orders(cluster: &Cluster, owner: &mut Replica, caller: &mut Replic
     assert_eq!(booked, Vec::from_iter(1..=ORDERS), "I14: a confirmed booking was lost or doubled");
 }
 
-async fn upgrade_and_roll_back(cluster: &Cluster, release: &str) {
-    let (url, owner) = &install_release(cluster, release).await;
-    let mut old = Replica::start(released(release, "histories"), "old", url).await;
+async fn upgrade_and_roll_back(cluster: &Cluster) {
+    let (url, owner) = &install_release(cluster).await;
+    let mut old = Replica::start(released("histories"), "old", url).await;
     let mut new = Replica::with_histories("new", url).await;
     // The first round is on the tables as they are, and the last on those that the release has installed again.
     for (round, installer) in
-        [None, Some(Process::role(ROLE)), Some(released(release, "entities"))].into_iter().enumerate()
+        [None, Some(Process::role(ROLE)), Some(released("entities"))].into_iter().enumerate()
     {
         if let Some(installer) = installer {
             install(installer, owner).await;
@@ -106,18 +106,11 @@ async fn upgrade_and_roll_back(cluster: &Cluster, release: &str) {
 #[tokio::test]
 #[ignore = "needs the programs of the last release"]
 async fn extended_on_sqlite() {
-    Box::pin(upgrade_and_roll_back(&Cluster::sqlite(), LAST)).await;
+    Box::pin(upgrade_and_roll_back(&Cluster::sqlite())).await;
 }
 
 #[tokio::test]
 #[ignore = "needs PostgreSQL, and the programs of the last release"]
 async fn extended_on_postgres() {
-    Box::pin(upgrade_and_roll_back(&Cluster::postgres().await, LAST)).await;
-}
-
-/// Only that release packs receipts, and installs its functions without a look at the revision.
-#[tokio::test]
-#[ignore = "needs PostgreSQL, and the programs of release 0.1.6"]
-async fn extended_with_0_1_6_on_postgres() {
-    Box::pin(upgrade_and_roll_back(&Cluster::postgres().await, LAST_WITH_PACKS)).await;
+    Box::pin(upgrade_and_roll_back(&Cluster::postgres().await)).await;
 }

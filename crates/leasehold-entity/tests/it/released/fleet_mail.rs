@@ -1,8 +1,8 @@
 //! A rolling upgrade and its rollback, while both versions send and handle messages, timers and tasks.
 
 use super::{
-    LAST, LAST_WITHOUT_HISTORIES, ROLE, Replica,
-    fleet::{install, install_release, migrate_if_too_old, released, until_it_leads_all},
+    ROLE, Replica,
+    fleet::{install, install_release, released, until_it_leads_all},
     mail_program::{Letter, RING},
 };
 use crate::cluster::Cluster;
@@ -16,9 +16,9 @@ struct Writer {
 
 impl Writer {
     /// Names that begin with `old` are those of the release.
-    async fn start(name: &'static str, release: &str, url: &str) -> Self {
+    async fn start(name: &'static str, url: &str) -> Self {
         let mut replica = if name.starts_with("old") {
-            Replica::start(released(release, "messages"), name, url).await
+            Replica::start(released("messages"), name, url).await
         } else {
             Replica::with_mail(name, url).await
         };
@@ -131,11 +131,10 @@ async fn assert_all_arrived_once(replica: &mut Replica, written: &[(&str, usize)
     }
 }
 
-async fn upgrade_and_roll_back(cluster: &Cluster, release: &str) {
-    let (url, owner) = &install_release(cluster, release).await;
-    let mut old = Writer::start("old", release, url).await;
-    migrate_if_too_old(release, owner).await;
-    let mut new = Writer::start("new", release, url).await;
+async fn upgrade_and_roll_back(cluster: &Cluster) {
+    let (url, owner) = &install_release(cluster).await;
+    let mut old = Writer::start("old", url).await;
+    let mut new = Writer::start("new", url).await;
     share(&mut old, &mut new).await;
     hand_over(cluster, &mut old, &mut new, "ada").await;
     share(&mut old, &mut new).await;
@@ -145,20 +144,20 @@ async fn upgrade_and_roll_back(cluster: &Cluster, release: &str) {
 
     // Each version starts on the tables that this one has installed, and the upgrade is completed.
     let mut written = vec![new.stop().await];
-    let mut new = Writer::start("new-again", release, url).await;
+    let mut new = Writer::start("new-again", url).await;
     written.push(old.stop().await);
     until_it_leads_all(&mut new.replica).await;
-    let mut old = Writer::start("old-again", release, url).await;
+    let mut old = Writer::start("old-again", url).await;
     hand_over(cluster, &mut old, &mut new, "cyd").await;
 
     // The release installs its own again, and ends alone.
     share(&mut old, &mut new).await;
-    install(released(release, "entities"), owner).await;
+    install(released("entities"), owner).await;
     share(&mut old, &mut new).await;
     hand_over(cluster, &mut new, &mut old, "dan").await;
     share(&mut old, &mut new).await;
     written.extend([old.stop().await, new.stop().await]);
-    let mut last = Replica::start(released(release, "messages"), "old", url).await;
+    let mut last = Replica::start(released("messages"), "old", url).await;
     cluster.until("SELECT count(*) FROM @message", "0").await;
     assert_all_arrived_once(&mut last, &written).await;
     assert_eq!(texts(&last.letters("fed").await, |_| true), ["shared-1", "shared-2", "shared-3", "shared-4"]);
@@ -168,18 +167,11 @@ async fn upgrade_and_roll_back(cluster: &Cluster, release: &str) {
 #[tokio::test]
 #[ignore = "needs the programs of the last release"]
 async fn extended_on_sqlite() {
-    Box::pin(upgrade_and_roll_back(&Cluster::sqlite(), LAST)).await;
+    Box::pin(upgrade_and_roll_back(&Cluster::sqlite())).await;
 }
 
 #[tokio::test]
 #[ignore = "needs the programs of the last release"]
 async fn extended_on_postgres() {
-    Box::pin(upgrade_and_roll_back(&Cluster::postgres().await, LAST)).await;
-}
-
-/// Its replicas call other functions of the database than those of later releases.
-#[tokio::test]
-#[ignore = "needs PostgreSQL, and the programs of release 0.1.5"]
-async fn extended_with_0_1_5_on_postgres() {
-    Box::pin(upgrade_and_roll_back(&Cluster::postgres().await, LAST_WITHOUT_HISTORIES)).await;
+    Box::pin(upgrade_and_roll_back(&Cluster::postgres().await)).await;
 }

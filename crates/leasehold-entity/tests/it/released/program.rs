@@ -8,17 +8,13 @@ use leasehold::{BoxError, Node, Term};
 use leasehold_entity::{Entities, Entity, Storage, Turn};
 use leasehold_service::{Network, Reply, Transport, call, protocol};
 use serde::{Deserialize, Serialize};
-use std::{env, sync::OnceLock, time::Duration};
+use std::{env, time::Duration};
 use tokio::{sync::mpsc, task::JoinHandle};
 
 pub(crate) const SHARDS: u32 = 2;
 /// Both shards have some of them.
 pub(crate) const BUSY_KEYS: [&str; 4] = ["w", "x", "y", "z"];
 const MINUTE: Duration = Duration::from_secs(60);
-
-/// Sends an item to the cart with a key. Release 0.1.4 cannot, so only this version sets it.
-pub(crate) static SEND: OnceLock<SendItem> = OnceLock::new();
-type SendItem = fn(&mut Turn<Cart>, &str, String);
 
 #[derive(Serialize, Deserialize)]
 pub(crate) enum Msg {
@@ -29,8 +25,6 @@ pub(crate) enum Msg {
     Fail,
     /// The caller's metadata `user`.
     User(Reply<Option<String>>),
-    /// Adds the item with a minus before it, and sends it to another key.
-    Transfer(String, String),
 }
 
 protocol!(Msg, name = "cart", event = String);
@@ -59,10 +53,6 @@ impl Entity for Cart {
             Msg::User(reply) => {
                 let user = reply.metadata("user").map(str::to_owned);
                 reply.send(user);
-            }
-            Msg::Transfer(item, to) => {
-                self.items.push(format!("-{item}"));
-                SEND.get().ok_or("this version cannot send")?(turn, &to, item);
             }
         }
         Ok(())
@@ -104,9 +94,6 @@ pub(crate) async fn main() -> Result<(), BoxError> {
                 format!("{:?}", carts.key(key).tell(Msg::Remind(seconds.parse()?)).await)
             }
             ["fail", key] => format!("{:?}", carts.key(key).tell(Msg::Fail).await),
-            ["transfer", key, item, to] => {
-                format!("{:?}", carts.key(key).tell(Msg::Transfer(item.into(), to.into())).await)
-            }
             ["subscribe", key] => {
                 events = Some(carts.key(key).subscribe().await?);
                 "ok".into()

@@ -21,12 +21,10 @@ use std::{
 };
 
 const HOLDERS: usize = 4;
-const PROGRAMS: [Program; 5] = [
-    Program { release: Release::WithoutSharers, is_shared: false, name: 0 },
-    Program { release: Release::Last, is_shared: true, name: 0 },
-    Program { release: Release::Last, is_shared: false, name: 0 },
-    Program { release: Release::Last, is_shared: true, name: 1 },
-    Program { release: Release::WithoutBarriers, is_shared: true, name: 0 },
+const PROGRAMS: [Program; 3] = [
+    Program { is_shared: true, name: 0 },
+    Program { is_shared: false, name: 0 },
+    Program { is_shared: true, name: 1 },
 ];
 const PROCESSES: usize = PROGRAMS.len() + HOLDERS;
 /// It is raised to the store's minimum. Some holders ask for more.
@@ -34,9 +32,8 @@ const TTL: Duration = Duration::from_secs(1);
 /// Each look parses all that the running processes have printed.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
-/// `leasehold run` of an earlier release.
+/// `leasehold run` of the last release.
 struct Program {
-    release: Release,
     is_shared: bool,
     /// The index of its lease in [`Settings::names`].
     name: usize,
@@ -82,7 +79,7 @@ impl<'a> Fleet<'a> {
         let settings = Settings {
             store: if at.is_multiple_of(2) { site.address().into() } else { site.address_via(&self.proxy) },
             replica: format!("r{}", self.started),
-            release: program.map_or(Release::This, |program| program.release),
+            release: if program.is_some() { Release::Last } else { Release::This },
             names: [site.lease(), format!("{}-other", site.lease())],
             ttl: if self.dice.random_bool(0.3) { self.ttl * 3 / 2 } else { self.ttl },
             seed: self.dice.random(),
@@ -185,15 +182,9 @@ impl<'a> Fleet<'a> {
 
 /// A shell that calls the program again and again.
 fn repeat(program: &Program, settings: &Settings) -> Command {
-    let variable = match program.release {
-        Release::This => unreachable!("this release runs as a library"),
-        Release::Last => "LEASEHOLD_RELEASED",
-        Release::WithoutBarriers => "LEASEHOLD_RELEASED_CDFD798",
-        Release::WithoutSharers => "LEASEHOLD_RELEASED_427325E",
-    };
-    let Some(path) = std::env::var_os(variable) else {
+    let Some(path) = std::env::var_os("LEASEHOLD_RELEASED") else {
         eprintln!("\nunmet need: the program of a release; run `cargo xtask chaos` in a full git clone");
-        panic!("{variable} is not set");
+        panic!("LEASEHOLD_RELEASED is not set");
     };
     let role = Process::role(COMMAND);
     let ttl = format!("{}ms", settings.ttl.as_millis());

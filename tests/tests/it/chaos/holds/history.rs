@@ -13,10 +13,6 @@ pub(super) enum Release {
     #[default]
     This,
     Last,
-    /// Release 0.1.8.
-    WithoutBarriers,
-    /// Release 0.1.7.
-    WithoutSharers,
 }
 
 /// One run of work. Its holder prints it again after each change.
@@ -58,7 +54,6 @@ pub(super) struct Traffic {
     of_crowds: usize,
     of_writers_that_try: usize,
     of_writers_of_the_last_release: usize,
-    of_the_release_without_sharers: usize,
     terms_of_two_releases: usize,
     terms_with_overlaps_in_a_process: usize,
     interrupted_sharers: usize,
@@ -73,7 +68,6 @@ impl Traffic {
             && self.of_crowds >= 10
             && self.of_writers_that_try >= 1
             && self.of_writers_of_the_last_release >= 3
-            && self.of_the_release_without_sharers >= 3
             && self.terms_of_two_releases >= 3
             && self.terms_with_overlaps_in_a_process >= 3
             && self.interrupted_sharers >= 1
@@ -111,7 +105,6 @@ impl HoldHistory {
             of_writers_of_the_last_release: count(&|hold| {
                 hold.release == Release::Last && !hold.names[0].is_shared
             }),
-            of_the_release_without_sharers: count(&|hold| hold.release == Release::WithoutSharers),
             terms_of_two_releases: terms_with_pair(|one, other| one.release != other.release),
             terms_with_overlaps_in_a_process: terms_with_pair(|one, other| {
                 one.caller == other.caller && one.began < other.began && other.began < one.until
