@@ -41,8 +41,14 @@ type Answer = (String, u64, u64, String, String, String, Vec<(String, Fields)>);
 ///
 /// An offset is `ID#N` for the N-th entry that was ever added, or `ID#?` while N is unknown. Redis does not
 /// record trims, and only that number shows whether one has removed unread entries. As a position, you may also
-/// store a bare `ID`, or a time in milliseconds. The consumer goes on after it, and checks for no gap there.
-/// A time that is more than a day ahead, or before September 2001, is taken for a mistake, and stalls the partition.
+/// store one of these:
+///
+/// * A bare `ID`. The consumer goes on after it, and checks for no gap there.
+/// * A time in milliseconds. The consumer begins with the first entry of that millisecond. If the stream was trimmed
+///   and has no older entry left, that is a gap. So `0` means all entries that were ever added.
+///
+/// Either stalls the partition if it is before September 2001, or until it is no longer ahead of this host's clock.
+/// The entries before it are then passed over.
 ///
 /// # Gaps
 /// A read returns a [`Gap`] if the stream was trimmed past the offset, is gone, or has lost its end, as in a
@@ -52,7 +58,7 @@ type Answer = (String, u64, u64, String, String, String, Vec<(String, Fields)>);
 /// * a stream that was made anew with the same ids;
 /// * a stream that has lost its end or was made anew, if exactly N entries have been removed from it when
 ///   this value first reads it;
-/// * a trim between your choice of a position and the next commit.
+/// * a trim between your choice of a bare `ID` or of the oldest record and the next commit.
 ///
 /// A trim exactly up to the offset is taken for a gap if N is unknown, and may be after an `XDEL` of unread
 /// entries.
@@ -153,8 +159,10 @@ impl<C: ConnectionLike + Clone + Send + Sync + 'static> Source for Stream<C> {
 
         let has_own_entry = entries.first().is_some_and(|entry| entry.id == after.id);
         if let Some(mistake) = after.find_mistake(summary.as_ref(), has_own_entry) {
-            let message =
-                format!("the offset {text} of the stream {} {mistake}; a time has milliseconds", self.key);
+            let message = format!(
+                "the offset {text} of the stream {} {mistake}; store a time that has passed, in milliseconds and UTC",
+                self.key
+            );
             return Err(Gap::new(message, None).into());
         }
         let mut offset = self.check(after, summary.as_ref(), has_own_entry).map_err(|what| {

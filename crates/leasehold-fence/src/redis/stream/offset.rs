@@ -10,7 +10,6 @@ use std::{
 
 /// A time in seconds, or one that lacks a digit, is below this.
 const MIN_MILLIS: u64 = 1_000_000_000_000;
-const MAX_TIME_AHEAD: Duration = Duration::from_hours(24);
 
 /// The id of an entry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -41,7 +40,9 @@ pub(super) struct Offset {
 /// How many entries were added up to an offset.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Count {
-    /// An operator has chosen the offset, so whatever follows it is right.
+    /// An operator has chosen a time, and the id is the last before it. No entry from then on may be missing.
+    BeforeTime,
+    /// An operator has chosen the id, so whatever follows it is right.
     Unchecked,
     /// The offset follows such a choice, and the consumer has not reached the end since.
     Unknown,
@@ -55,6 +56,11 @@ impl Id {
     pub(super) fn parse(text: &str) -> Option<Self> {
         let (millis, sequence) = text.split_once('-').unwrap_or((text, "0"));
         Some(Self { millis: millis.parse().ok()?, sequence: sequence.parse().ok()? })
+    }
+
+    /// Returns the highest id before this millisecond. No entry has the id `0-0`.
+    fn before(millis: u64) -> Self {
+        millis.checked_sub(1).map_or(Self::ZERO, |millis| Self { millis, sequence: u64::MAX })
     }
 
     pub(super) fn time(self) -> Option<SystemTime> {
@@ -71,6 +77,9 @@ impl Summary {
 impl Offset {
     pub(super) fn parse(text: &str) -> Option<Self> {
         let text = text.trim();
+        if let Ok(millis) = text.parse() {
+            return Some(Self { id: Id::before(millis), count: Count::BeforeTime });
+        }
         let Some((id, count)) = text.split_once('#') else {
             return Some(Self { id: Id::parse(text)?, count: Count::Unchecked });
         };
@@ -81,12 +90,12 @@ impl Offset {
     /// Returns why an operator's offset is probably a mistake, such as a time in another unit. It would skip all
     /// entries, or repeat all.
     pub(super) fn find_mistake(self, stream: Option<&Summary>, has_own_entry: bool) -> Option<&'static str> {
-        if self.count != Count::Unchecked || has_own_entry {
+        if !matches!(self.count, Count::BeforeTime | Count::Unchecked) || has_own_entry {
             return None;
         }
         let last = stream.map_or(Id::ZERO, |stream| stream.last);
-        let is_far = |time: SystemTime| time.elapsed().is_err_and(|ahead| ahead.duration() > MAX_TIME_AHEAD);
-        if self.id > last && self.id.time().is_none_or(is_far) {
+        // Clocks that differ need no allowance, because this stall ends when the time has come.
+        if self.id > last && self.id.time().is_none_or(|time| time.elapsed().is_err()) {
             return Some("is in the future");
         }
         if (1..MIN_MILLIS).contains(&self.id.millis) && last.millis >= MIN_MILLIS {
@@ -104,7 +113,7 @@ impl Offset {
     /// error is the part of a sentence between the stream and the offset.
     pub(super) fn check(self, stream: Option<&Summary>, has_own_entry: bool) -> Result<Self, &'static str> {
         let Some(stream) = stream else {
-            let is_expected = matches!(self.count, Count::Unchecked | Count::Known(0));
+            let is_expected = matches!(self.count, Count::BeforeTime | Count::Unchecked | Count::Known(0));
             return if is_expected { Ok(self) } else { Err("is gone, and with it the offset") };
         };
         if has_own_entry || self.id == stream.last {
@@ -112,7 +121,11 @@ impl Offset {
         }
 
         let is_all_later = stream.length == 0 || stream.first > self.id;
-        if self.count == Count::Unchecked {
+        // Redis does not say what it has trimmed, so only an older entry shows that nothing is missing.
+        if self.count == Count::BeforeTime && is_all_later && stream.last > self.id && stream.removed() > 0 {
+            return Err("was trimmed, and may have lost entries since the time");
+        }
+        if matches!(self.count, Count::BeforeTime | Count::Unchecked) {
             let is_count_known = is_all_later && stream.last_deleted == Id::ZERO;
             return Ok(if is_count_known {
                 Self { count: Count::Known(stream.removed()), ..self }
@@ -135,7 +148,7 @@ impl Offset {
             // This also corrects a count that has missed deleted entries.
             _ if id == stream.last => Count::Known(stream.added),
             Count::Known(count) => Count::Known(count.saturating_add(1)),
-            Count::Unchecked | Count::Unknown => Count::Unknown,
+            Count::BeforeTime | Count::Unchecked | Count::Unknown => Count::Unknown,
         };
         Self { id, count }
     }
@@ -150,7 +163,7 @@ impl fmt::Display for Id {
 impl fmt::Display for Offset {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.count {
-            Count::Unchecked => write!(f, "{}", self.id),
+            Count::BeforeTime | Count::Unchecked => write!(f, "{}", self.id),
             Count::Unknown => write!(f, "{}#?", self.id),
             Count::Known(count) => write!(f, "{}#{count}", self.id),
         }

@@ -90,13 +90,13 @@ async fn a_start_in_a_missing_or_empty_stream_notices_a_trim() {
 async fn a_position_may_be_an_id_or_a_time() {
     let (server, stream) = start().await;
     fill(&server, &[10, 20, 30]);
-    for position in ["20-0", "20", "25", "25-3", " 20-0\n", "20-0#2", "20-0#?"] {
+    for position in ["20-0", "21", "25", "30", "25-3", " 20-0\n", "20-0#2", "20-0#?"] {
         assert_eq!(read(&stream, Some(position)).await, "30-0#3", "{position:?}");
     }
-    for position in ["0", "0-0", "5"] {
+    for position in ["0", "0-0", "5", "10"] {
         assert_eq!(read(&stream, Some(position)).await, "10-0#1 20-0#2 30-0#3", "{position:?}");
     }
-    assert_eq!(read(&stream, Some("99")).await, "", "a time in the future is waited for");
+    assert_eq!(read(&stream, Some("99")).await, "", "a time after the last entry is waited for");
 
     for position in
         ["$", "+", "-", "*", "20-*", "(20", "-5", "20-0#", "20-0#x", "2026-01-01", "18446744073709551616"]
@@ -105,6 +105,36 @@ async fn a_position_may_be_an_id_or_a_time() {
         assert!(gap.to_string().contains("is no offset of the stream events; store an id"), "{gap}");
         assert_eq!(gap.skip_to(), None);
     }
+}
+
+#[tokio::test]
+#[ignore = "needs Redis"]
+async fn a_time_ahead_is_a_gap_that_cannot_be_skipped() {
+    let (server, stream) = start().await;
+    let now = server.cli(&["XADD", KEY, "*", "body", "x"]).text();
+    let now: u64 = now.split_once('-').unwrap().0.parse().unwrap();
+    for ahead in [format!("{}", now + 2 * 3_600_000), format!("{}-0", now + 600_000)] {
+        let gap = gap(&stream, &ahead).await;
+        assert!(gap.to_string().contains("is in the future"), "{gap}");
+        assert_eq!(gap.skip_to(), None);
+    }
+}
+
+#[tokio::test]
+#[ignore = "needs Redis"]
+async fn a_time_that_a_trim_may_have_passed_is_a_gap_until_it_is_skipped() {
+    let (server, stream) = start().await;
+    fill(&server, &[10, 20, 30, 40]);
+    server.cli(&["XTRIM", KEY, "MAXLEN", "2"]);
+    for time in ["0", "20", "30"] {
+        let gap = gap(&stream, time).await;
+        assert!(gap.to_string().contains("was trimmed"), "{gap}");
+        assert_eq!(read(&stream, gap.skip_to()).await, "30-0#3 40-0#4");
+    }
+    assert_eq!(read(&stream, Some("31")).await, "40-0#4");
+    server.cli(&["XTRIM", KEY, "MAXLEN", "0"]);
+    gap(&stream, "40").await;
+    assert_eq!(read(&stream, Some("41")).await, "");
 }
 
 #[tokio::test]

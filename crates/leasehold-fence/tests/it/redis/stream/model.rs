@@ -74,7 +74,7 @@ impl History<'_> {
 
     fn choose_a_position(&mut self) {
         self.done = self.rng.random_range(self.done..=self.newest);
-        self.position = self.done.to_string();
+        self.position = format!("{}-0", self.done);
         self.is_chosen = true;
     }
 

@@ -14,21 +14,22 @@ const REST: &str = "40-0#4 50-0#5";
 
 /// A name, the changes to a stream with the entries 10 to 50, an offset, and what follows it. `ADD` takes the
 /// times of new entries. The other commands get the key as their first argument.
-const STATES: [(&str, &str, Option<&str>, &str); 32] = [
+const STATES: [(&str, &str, Option<&str>, &str); 33] = [
     ("untouched", "", THIRD, REST),
     ("a bare id", "", Some("30-0"), "40-0#? 50-0#5"),
     ("a time", "", Some("35"), "40-0#? 50-0#5"),
+    ("the time of an entry", "", Some("40"), "40-0#? 50-0#5"),
     (
         "a time in microseconds",
         "",
         Some("1767225600000000"),
-        "gap: the offset 1767225600000000 of the stream events is in the future; a time has milliseconds",
+        "gap: the offset 1767225600000000 of the stream events is in the future; store a time that has passed, in milliseconds and UTC",
     ),
     (
         "a time in seconds",
         "ADD 1767225600000",
         Some("1767225600"),
-        "gap: the offset 1767225600 of the stream events is before the year 2002; a time has milliseconds",
+        "gap: the offset 1767225600 of the stream events is before the year 2002; store a time that has passed, in milliseconds and UTC",
     ),
     (
         "an id of the user's own, before those of Redis",
