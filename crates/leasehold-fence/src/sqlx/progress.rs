@@ -26,6 +26,24 @@ impl Destination for Database {
         Ok(row.unwrap_or_else(|| Row::at(UNDECIDED)))
     }
 
+    async fn consumers_of(
+        &self,
+        tx: &mut Transaction,
+        source: &str,
+    ) -> Result<Vec<(String, Row)>, FencedError> {
+        let rows = tx.fetch_all(AssertSqlSafe(progress::consumers_of(&self.schema, source))).await;
+        let rows = rows.map_err(|error| self.progress_failure(&error))?;
+        let consumers =
+            rows.iter().map(|row| Ok((row.try_get("consumer")?, Row::decode(|index| row.try_get(index))?)));
+        consumers.collect::<sqlx::Result<_>>().map_err(FencedError::failed)
+    }
+
+    async fn current_schema(&self, tx: &mut Transaction) -> Result<Option<String>, FencedError> {
+        let rows = tx.fetch_all(progress::CURRENT_SCHEMA).await;
+        let rows = rows.map_err(|error| self.progress_failure(&error))?;
+        rows.first().map_or(Ok(None), |row| row.try_get(0)).map_err(FencedError::failed)
+    }
+
     async fn swap(&self, tx: &mut Transaction, key: &Key, from: &str, to: &Row) -> Result<bool, FencedError> {
         let rows = tx.fetch_all(AssertSqlSafe(progress::swap(&self.schema, key, from, to))).await;
         let rows = rows.map_err(|error| self.progress_failure(&error))?;
