@@ -56,8 +56,8 @@ pub trait Source: Send + Sync + 'static {
     /// `after` is an offset that this source has returned, or any text that an operator has stored.
     ///
     /// # Errors
-    /// A [`Gap`] if the feed does not continue at `after`. Any other error counts as an outage, and the call
-    /// is repeated.
+    /// A [`Gap`] if the feed does not continue at `after`. That includes a position beyond the feed's end, which
+    /// would pass over the next records. Any other error counts as an outage, and the call is repeated.
     fn read(
         &self,
         after: Option<&str>,

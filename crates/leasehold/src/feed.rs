@@ -14,6 +14,7 @@
 // | `partition` | passes their results to the machine, the health and the telemetry |
 // | `child` | calls the runner from an actor |
 // | `source` | checks what a source returns |
+// | `stamp` | records whose offset a row is |
 // | `telemetry` | logs, measures and traces |
 //
 // `reachability/handlers` decides whether a failing handler is this replica's fault.
@@ -27,6 +28,7 @@ mod partition;
 mod runner;
 mod settings;
 mod source;
+mod stamp;
 mod telemetry;
 
 pub use consumer::Consumer;

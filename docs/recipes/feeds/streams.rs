@@ -102,9 +102,9 @@ async fn a_bad_record_and_a_gap_stall_until_they_are_skipped() {
 #[tokio::test]
 async fn a_stream_with_records_starts_at_the_chosen_time_and_is_rewound() {
     let service = Service::set_up().await;
-    // A millisecond before and after the printed time.
+    // A millisecond before the printed time, and that time.
     service.pay("1767225599999-0", "1").await;
-    service.pay("1767225600001-0", "2").await;
+    service.pay("1767225600000-0", "2").await;
     let _group = service.join().await;
     service.until_stalled("no offset").await;
     service.stage.sql(recipe_text!("feed-start-at")).await;
@@ -113,10 +113,17 @@ async fn a_stream_with_records_starts_at_the_chosen_time_and_is_rewound() {
     service.stage.sql(&format!("BEGIN; {} DELETE FROM payment; COMMIT", recipe_text!("feed-rewind"))).await;
     service.pay("*", "3").await;
     service.until_paid("{1,2,3}").await;
+
+    service.redis.cli(&["XTRIM", STREAM, "MAXLEN", "1"]);
+    service.stage.sql(recipe_text!("feed-rewind")).await;
+    service.pay("*", "4").await;
+    service.until_stalled("trimmed").await;
+    service.stage.sql(&format!("BEGIN; {} DELETE FROM payment; COMMIT", recipe_text!("feed-oldest"))).await;
+    service.until_paid("{3,4}").await;
 }
 
 #[tokio::test]
-async fn a_renamed_consumer_goes_on_from_the_copied_offset() {
+async fn a_consumer_that_is_renamed_and_rolled_back_enters_each_payment_once() {
     let service = Service::set_up().await;
     let group = service.join_on_empty_streams().await;
     service.pay("*", "1").await;
@@ -127,7 +134,7 @@ async fn a_renamed_consumer_goes_on_from_the_copied_offset() {
     let stream = Stream::new(service.producer.clone(), STREAM);
     let db = Database::new(pool(&service.stage.direct()));
     let renamed = move |term| Consumer::new(term, "billing", stream.clone(), db.clone(), Ledger).run();
-    let _election = service.node.election("billing").lead(renamed).await.unwrap();
+    let election = service.node.election("billing").lead(renamed).await.unwrap();
     service.until_stalled("no offset").await;
     service.stage.sql(recipe_text!("feed-rename")).await;
     service.until_paid("{1,2}").await;
@@ -136,4 +143,15 @@ async fn a_renamed_consumer_goes_on_from_the_copied_offset() {
     service.stage.sql(recipe_text!("feed-rename")).await;
     service.pay("*", "3").await;
     service.until_paid("{1,2,3}").await;
+
+    assert_eq!(election.stop(PATIENCE).await, Stopped::Clean);
+    let _group = service.join().await;
+    let stalled = "SELECT count(*) FROM leasehold.progress WHERE error LIKE '%the consumer billing has one%'";
+    service.stage.server.until(stalled, "16").await;
+    assert_eq!(service.stage.sql(PAYMENTS).await, "{1,2,3}", "I36");
+    let move_back =
+        recipe_text!("feed-rename").replace("'ledger'", "'former'").replace("'billing'", "'ledger'");
+    service.stage.sql(&move_back.replace("'former'", "'billing'")).await;
+    service.pay("*", "4").await;
+    service.until_paid("{1,2,3,4}").await;
 }

@@ -25,8 +25,10 @@ pub enum Cause {
     Resume,
     /// The source does not continue at the offset, or has broken its contract.
     Gap,
-    /// The feed has records, and nobody has said where to start.
+    /// The feed is not new, and nobody has said where to start.
     Start,
+    /// The offset is that of another environment.
+    Shared,
     /// The source cannot be read.
     Source,
     /// One of the consumer's own statements has failed.
@@ -42,6 +44,7 @@ impl Cause {
             Self::Resume => "resume",
             Self::Gap => "gap",
             Self::Start => "start",
+            Self::Shared => "shared",
             Self::Source => "source",
             Self::Database => "database",
         }
@@ -50,7 +53,8 @@ impl Cause {
     /// Returns `None` for a value that only a later release knows.
     #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
-        let all = [Self::Record, Self::Resume, Self::Gap, Self::Start, Self::Source, Self::Database];
+        let all =
+            [Self::Record, Self::Resume, Self::Gap, Self::Start, Self::Shared, Self::Source, Self::Database];
         all.into_iter().find(|cause| cause.as_str() == text)
     }
 
@@ -80,7 +84,8 @@ pub struct Row {
     pub error: Option<String>,
     /// The last replicas that have met the obstacle, one on each line.
     pub failed_on: Option<String>,
-    /// Identifies the batch that has written the row, so that its consumer knows its own commit.
+    /// Identifies the batch that has written the row, so that its consumer knows its own commit. It also says
+    /// whose row this is, in a form that only the consumer interprets.
     pub batch_id: Option<String>,
 }
 
@@ -173,6 +178,26 @@ pub trait Destination: Resource<Handle: Sync> + Clone {
         key: &Key,
     ) -> impl Future<Output = Result<Row, FencedError>> + Send;
 
+    /// Returns the name and the row of each consumer of a source, ordered by name. Its errors are those of `load`.
+    ///
+    /// It may scan the whole table, so a transaction that calls it should write nothing.
+    #[doc(hidden)]
+    fn consumers_of(
+        &self,
+        tx: &mut Self::Transaction,
+        source: &str,
+    ) -> impl Future<Output = Result<Vec<(String, Row)>, FencedError>> + Send;
+
+    /// Returns the schema that the handler's statements use by default, if the database has such a thing. Its
+    /// errors are those of `load`.
+    #[doc(hidden)]
+    fn current_schema(
+        &self,
+        _tx: &mut Self::Transaction,
+    ) -> impl Future<Output = Result<Option<String>, FencedError>> + Send {
+        async { Ok(None) }
+    }
+
     /// Replaces the row if its position is `from`, and returns whether it was. Nobody else can then change it
     /// before the commit.
     #[doc(hidden)]
@@ -207,7 +232,7 @@ mod tests {
         assert!(is_shared("7", "record", "a\nb") && is_shared("7", "resume", "a\nb"));
         assert!(!is_shared("7", "record", "a"));
         assert!(!is_shared("8", "record", "a\nb"), "the record was skipped");
-        for cause in ["gap", "start", "source", "database", "of a later release"] {
+        for cause in ["gap", "start", "shared", "source", "database", "of a later release"] {
             assert!(!is_shared("7", cause, "a\nb"), "{cause}");
         }
     }

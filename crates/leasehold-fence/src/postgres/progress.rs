@@ -20,6 +20,9 @@ pub(super) const TABLE: &str = include_str!("progress.sql");
 pub(crate) const HAS_PROGRESS_TABLE: &str =
     "SELECT pg_catalog.to_regclass($1 OPERATOR(pg_catalog.||) '.progress') IS NOT NULL";
 
+/// A query for the first schema of the `search_path` that exists, or NULL.
+pub(crate) const CURRENT_SCHEMA: &str = "SELECT pg_catalog.current_schema()::pg_catalog.text";
+
 const COLUMNS: &str = Row::COLUMNS;
 /// How long a statement waits for a row that an operator's open transaction has locked. It keeps a connection of
 /// the pool meanwhile, which all other partitions need too.
@@ -82,6 +85,14 @@ pub(crate) fn swap(quoted_schema: &str, key: &Key, from: &str, to: &Row) -> Stri
     )
 }
 
+/// Returns a query for the rows of a source, each followed by its column `consumer`.
+pub(crate) fn consumers_of(quoted_schema: &str, source: &str) -> String {
+    let source = quote_literal(source);
+    format!(
+        "SELECT {COLUMNS}, consumer FROM {quoted_schema}.progress WHERE source {EQUALS} {source} ORDER BY consumer"
+    )
+}
+
 /// Converts the error of one of these statements. Only a missing table or right is final.
 pub(crate) fn failure(quoted_schema: &str, code: Option<&SqlState>, message: &str) -> FencedError {
     let remedy = match code {
@@ -129,6 +140,24 @@ impl<C: Send + 'static> Destination for Database<C> {
         let rows = tx.client().query_typed(&swap(&self.schema, key, from, to), &[]).await;
         let rows = rows.map_err(|error| self.progress_failure(&error))?;
         rows.first().map_or(Ok(false), |row| row.try_get(0)).map_err(FencedError::failed)
+    }
+
+    async fn consumers_of(
+        &self,
+        tx: &mut Transaction<C>,
+        source: &str,
+    ) -> Result<Vec<(String, Row)>, FencedError> {
+        let rows = tx.client().query_typed(&consumers_of(&self.schema, source), &[]).await;
+        let rows = rows.map_err(|error| self.progress_failure(&error))?;
+        let consumers =
+            rows.iter().map(|row| Ok((row.try_get("consumer")?, Row::decode(|index| row.try_get(index))?)));
+        consumers.collect::<Result<_, tokio_postgres::Error>>().map_err(FencedError::failed)
+    }
+
+    async fn current_schema(&self, tx: &mut Transaction<C>) -> Result<Option<String>, FencedError> {
+        let rows = tx.client().query_typed(CURRENT_SCHEMA, &[]).await;
+        let rows = rows.map_err(|error| self.progress_failure(&error))?;
+        rows.first().map_or(Ok(None), |row| row.try_get(0)).map_err(FencedError::failed)
     }
 
     async fn commit(tx: Transaction<C>) -> Result<(), FencedError> {

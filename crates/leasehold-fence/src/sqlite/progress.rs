@@ -25,6 +25,14 @@ impl Destination for Database {
         read(tx, key).map_err(FencedError::unknown)
     }
 
+    async fn consumers_of(
+        &self,
+        tx: &mut Transaction,
+        source: &str,
+    ) -> Result<Vec<(String, Row)>, FencedError> {
+        read_all(tx, source).map_err(FencedError::unknown)
+    }
+
     async fn swap(&self, tx: &mut Transaction, key: &Key, from: &str, to: &Row) -> Result<bool, FencedError> {
         let sql = format!(
             "UPDATE main.leasehold_progress SET ({COLUMNS}, written_at) = (?, ?, ?, ?, ?, ?, CURRENT_TIMESTAMP) \
@@ -49,4 +57,14 @@ impl Destination for Database {
 fn read(connection: &Connection, key: &Key) -> rusqlite::Result<Row> {
     let sql = format!("SELECT {COLUMNS} FROM main.leasehold_progress WHERE consumer = ?1 AND source = ?2");
     connection.query_row(&sql, [&key.consumer, &key.source], |row| Row::decode(|index| row.get(index)))
+}
+
+fn read_all(connection: &Connection, source: &str) -> rusqlite::Result<Vec<(String, Row)>> {
+    let sql = format!(
+        "SELECT {COLUMNS}, consumer FROM main.leasehold_progress WHERE source = ?1 ORDER BY consumer"
+    );
+    let mut query = connection.prepare(&sql)?;
+    query
+        .query_map([source], |row| Ok((row.get("consumer")?, Row::decode(|index| row.get(index))?)))?
+        .collect()
 }

@@ -256,6 +256,14 @@ impl Destination for Remote {
         self.database.load(tx, key).await
     }
 
+    async fn consumers_of(
+        &self,
+        tx: &mut Transaction,
+        source: &str,
+    ) -> Result<Vec<(String, Row)>, FencedError> {
+        self.database.consumers_of(tx, source).await
+    }
+
     async fn swap(&self, tx: &mut Transaction, key: &Key, from: &str, to: &Row) -> Result<bool, FencedError> {
         self.database.swap(tx, key, from, to).await
     }

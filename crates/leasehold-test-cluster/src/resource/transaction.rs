@@ -88,6 +88,21 @@ impl<T: Send + 'static> Destination for TestResource<T> {
         tx.row(key).await
     }
 
+    async fn consumers_of(
+        &self,
+        tx: &mut TestTransaction<T>,
+        source: &str,
+    ) -> Result<Vec<(String, Row)>, FencedError> {
+        let rows = self.0.progress.clone();
+        let source = source.to_owned();
+        let read = tx.opened.read(move |_| {
+            let rows = lock(&rows);
+            let of_source = rows.iter().filter(|(key, _)| key.source == source);
+            of_source.map(|(key, row)| (key.consumer.clone(), row.clone())).collect()
+        });
+        read.await.map_err(FencedError::unknown)
+    }
+
     async fn swap(
         &self,
         tx: &mut TestTransaction<T>,

@@ -28,10 +28,19 @@ const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(500);
 /// # Guarantees
 /// * The statements of [`Handler::write`] take effect once for each record, in the order of the partition.
 /// * If a failover of the database loses commits, it loses their offsets too, and those records come again.
-/// * A record that keeps failing, a [`Gap`](super::Gap), and a feed that has records but no stored offset
-///   stall the partition. The consumer then tries again every 5 s, and keeps its term.
+/// * A record that keeps failing, a [`Gap`](super::Gap), a feed that is not new but has no stored offset, and the
+///   offset of another environment stall the partition. The consumer then tries again every 5 s, and keeps its term.
 /// * Outages of the source and of the database are waited out.
 /// * It holds one batch in memory, and a connection to the database only for a transaction.
+///
+/// # Two environments
+/// On PostgreSQL, an offset belongs to the `current_schema()` of the consumer that has used it first, which is the
+/// first schema of its `search_path` that exists. A consumer with another one stalls. Its log and its metrics always
+/// show that, but the row only at times, because the owner clears it.
+///
+/// So keep that schema the same in all sessions and deploys, and let code that shares the pool change the path only
+/// with `SET LOCAL`. Environments that differ in nothing but the names in their statements are not told apart, and
+/// neither are two on one SQLite file.
 ///
 /// # A broken replica
 /// In an election or a group, a replica is unfit, and hands all of that work to a fit one, if for 7 s it cannot
@@ -69,9 +78,9 @@ where
 {
     /// Creates a consumer that works in `term`.
     ///
-    /// The offset is stored under `name` and the name of the source, so a consumer with another name starts
-    /// anew. `name` has 1 to 190 bytes, and no control characters. The database is [opened](Term::open) under
-    /// it too.
+    /// The offset is stored under `name` and the name of the source, so a consumer with another name has
+    /// none, and [stalls](Self::beside). `name` has 1 to 190 bytes, and no control characters. The database is
+    /// [opened](Term::open) under it too.
     ///
     /// Transactions have the session's default isolation level.
     pub fn new(term: Term, name: impl Into<String>, source: S, database: D, handler: H) -> Self {
@@ -106,9 +115,27 @@ where
     /// Starts at the oldest record if no offset is stored.
     ///
     /// By default, a feed that has records stalls in that case, because a new name, a deleted row or the wrong
-    /// database would apply all of them again. An empty feed starts by itself, even if it once had records. Use this in tests, and if the handler is idempotent.
+    /// database would apply all of them again. An empty feed starts by itself, even if it once had records. Use
+    /// this in tests, and if the handler is idempotent.
+    ///
+    /// The offset of [another consumer](Self::beside) in the same source still stalls the start.
     pub const fn start_at_oldest(mut self) -> Self {
         self.settings.starts_at_oldest = true;
+        self
+    }
+
+    /// Declares that `consumer` reads the same source too, and is no former name of this consumer. Call it once
+    /// for each such name.
+    ///
+    /// A consumer without an offset stalls if an undeclared name has one in its source, even in an empty feed and
+    /// with [`start_at_oldest`](Self::start_at_oldest). After a rename or its rollback, both names would otherwise
+    /// apply the same records. Once a consumer has an offset, other names do not matter.
+    ///
+    /// New consumers that start together need not declare each other. A name does not count if it has begun by
+    /// itself, and either has committed nothing, or began after this replica's node was started. The clocks of the
+    /// two hosts decide that.
+    pub fn beside(mut self, consumer: impl Into<String>) -> Self {
+        self.settings.beside.push(consumer.into());
         self
     }
 

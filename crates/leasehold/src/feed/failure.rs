@@ -30,7 +30,7 @@ impl Failure {
         let step = match self.cause {
             Cause::Record => "the next record fails: ",
             Cause::Resume => "the handler cannot resume: ",
-            Cause::Gap | Cause::Start => "",
+            Cause::Gap | Cause::Start | Cause::Shared => "",
             Cause::Source => "the source cannot be read: ",
             Cause::Database => "the offset cannot be kept: ",
         };
@@ -47,8 +47,12 @@ impl Failure {
                 "; if this is the right feed, accept the loss with SET position = skip_to"
             }
             Cause::Start => {
-                "; copy the position that it had under another name, or start at the oldest record with SET \
+                "; if it had another name, move that name's row to it, or else start at the oldest record with SET \
                  position = ''"
+            }
+            Cause::Shared => {
+                "; give each environment its own offsets with `Database::in_schema`, or, if the same tables have \
+                 only moved, SET batch_id = NULL"
             }
             _ => "",
         };

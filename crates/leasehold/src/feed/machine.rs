@@ -7,20 +7,27 @@
 //!    doubt, so the row then says whether that has happened.
 //! 3. If anything else has moved the position, the handler resumes before it gets another record.
 //! 4. A row without a position starts by itself only in an empty feed, where no record can be applied twice.
-//!    Once it has stalled, or has lost a position, it waits for an operator even if the feed is empty.
+//!    Once it has stalled, or has lost a position, it waits for an operator even if the feed is empty. It also
+//!    waits beside the position of what may be its former name (`stamp`).
 //! 5. After a failed batch, the next has one record (`batch_size`). So all records before a bad one are
 //!    committed.
 //! 6. Any other failure is repeated, after pauses that grow to 5 s. From the third in a row, the partition is
 //!    *stalled*, and its row says why. Nothing is ever skipped.
+//! 7. A row belongs to the schema of the consumer that first starts, commits or finds its feed quiet there. With any
+//!    other schema, a consumer only reports that, and only while the owner has no stall to show.
 
 mod batch_size;
 #[cfg(test)]
 mod tests;
 
-use super::{failure::Failure, settings::Settings};
+use super::{
+    failure::Failure,
+    settings::Settings,
+    stamp::{Stamp, micros},
+};
 use batch_size::BatchSize;
 use leasehold_core::feed::destination::{Cause, OLDEST, Row, UNDECIDED};
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 use tokio::time::Instant;
 
 /// A quiet feed loads its row this often, to notice a rewind or a lost commit.
@@ -41,6 +48,8 @@ pub(super) enum Step {
     Load,
     /// Write a stall into the row, or clear one. The position stays.
     Report(Row),
+    /// Fail, because the row is that of another environment.
+    Refuse(Failure),
     /// Choose the first position.
     Start,
     /// Call the handler's `resume`.
@@ -66,6 +75,8 @@ pub(super) enum Loaded {
 pub(super) struct Machine {
     replica: String,
     poll: Duration,
+    /// The schema that the handler writes to, if the database has named one.
+    schema: Option<String>,
     /// The row as it was last loaded or written.
     row: Row,
     /// When the database last confirmed the position. `None` if the row must be loaded.
@@ -98,6 +109,7 @@ impl Machine {
         Self {
             replica,
             poll: settings.poll,
+            schema: None,
             row: Row::at(UNDECIDED),
             confirmed_at: None,
             has_had_position: false,
@@ -119,19 +131,73 @@ impl Machine {
         if self.confirmed_at.is_none_or(|at| now - at >= RELOAD_INTERVAL) {
             return Step::Load;
         }
-        if std::mem::take(&mut self.is_report_due) {
+        if std::mem::take(&mut self.is_report_due) && self.may_report() {
             let report = self.report();
             if report != self.row {
                 return Step::Report(report);
             }
         }
-        if self.row.position == UNDECIDED {
+        if let Some(failure) = self.refusal() {
+            Step::Refuse(failure)
+        } else if self.row.position == UNDECIDED {
             Step::Start
         } else if self.is_resumed {
             Step::Consume { limit: self.batch_size.get() }
         } else {
             Step::Resume
         }
+    }
+
+    /// Returns the failure of a consumer whose row is that of another environment.
+    fn refusal(&self) -> Option<Failure> {
+        let owner = Stamp::of(&self.row).schema?;
+        let own = self.schema.as_deref()?;
+        if owner == own {
+            return None;
+        }
+        let error = format!(
+            "the offset is that of a consumer in the schema {owner}, but this one writes to the schema {own}"
+        );
+        Some(Failure::new(Cause::Shared, error))
+    }
+
+    fn is_refused(&self) -> bool {
+        self.stall.as_ref().is_some_and(|stall| stall.cause == Cause::Shared)
+    }
+
+    /// Another environment must neither clear nor replace the stall of the row's owner.
+    fn may_report(&self) -> bool {
+        let has_room = self.row.cause.is_none() || self.row.known_cause() == Some(Cause::Shared);
+        self.refusal().is_none() || self.is_refused() && has_room
+    }
+
+    /// Returns whether the database must be asked for its schema, before this row is taken.
+    ///
+    /// An answer that fits is kept. So a session in which another client has left its `search_path` stops nothing.
+    pub(super) fn needs_schema(&self, row: &Row) -> bool {
+        let Some(own) = &self.schema else { return true };
+        self.refusal().is_some() || Stamp::of(row).schema.is_some_and(|owner| owner != own)
+    }
+
+    pub(super) fn on_schema(&mut self, schema: Option<String>) {
+        self.schema = schema;
+    }
+
+    /// Returns the row's stamp, with this consumer's schema unless it has one.
+    fn own_stamp(&self) -> Stamp<'_> {
+        let stamp = Stamp::of(&self.row);
+        Stamp { schema: stamp.schema.or(self.schema.as_deref()), ..stamp }
+    }
+
+    /// Returns the row of a start that the consumer has chosen by itself.
+    pub(super) fn first_row(&self, position: String, now: SystemTime) -> Row {
+        let stamp = Stamp { batch: "", began: Some(micros(now)), ..self.own_stamp() };
+        Row { batch_id: stamp.encode(), ..Row::at(position) }
+    }
+
+    /// Returns the row of the batch with this id, which ends at the offset `last`.
+    pub(super) fn batch_row(&self, last: &str, batch: &str) -> Row {
+        Row { batch_id: Stamp { batch, ..self.own_stamp() }.encode(), ..Row::at(last) }
     }
 
     /// Returns the pause after the last step.
@@ -168,7 +234,8 @@ impl Machine {
     /// Returns what the row should say.
     pub(super) fn report(&self) -> Row {
         let cleared = Row { batch_id: self.row.batch_id.clone(), ..Row::at(&self.row.position) };
-        let Some(stall) = &self.stall else { return cleared };
+        // A stall leaves the stamp alone, because other replicas would take a new one for a commit.
+        let Some(stall) = &self.stall else { return Row { batch_id: self.own_stamp().encode(), ..cleared } };
         if stall.cause.is_outage() && self.row.known_cause().is_some_and(|cause| !cause.is_outage()) {
             // The outage will pass, and the stored obstacle will still be there.
             return self.row.clone();
@@ -192,16 +259,25 @@ impl Machine {
 
     pub(super) fn on_loaded(&mut self, row: Row, now: Instant) -> Loaded {
         // An operator or a second consumer may have stored the same position, but not the same id.
-        if self.doubt.take().is_some_and(|doubt| doubt == row) {
+        let is_stored = |batch: Row| batch.position == row.position && batch.batch_id == row.batch_id;
+        if self.doubt.take().is_some_and(is_stored) {
             self.on_committed(row, now);
             return Loaded::Committed;
         }
-        if self.abandoned.take().is_some_and(|abandoned| abandoned == row) {
+        if self.abandoned.take().is_some_and(is_stored) {
             return Loaded::CommittedByHandler;
         }
         let from = std::mem::replace(&mut self.row, row).position;
         self.confirmed_at = Some(now);
         self.has_had_position |= from != UNDECIDED;
+        if self.refusal().is_some() {
+            // The commits of the owner are no progress of this consumer.
+            self.is_resumed = false;
+            return Loaded::AsExpected;
+        }
+        if self.is_refused() {
+            self.clear_stall();
+        }
         if from == self.row.position {
             return Loaded::AsExpected;
         }

@@ -6,6 +6,7 @@ use super::{
     machine::{Loaded, Machine},
     settings::{Settings, validate_key},
     source::source_failure,
+    stamp::may_be_of_former_name,
     telemetry::Telemetry,
 };
 use crate::{
@@ -107,9 +108,21 @@ impl Partition {
         self.machine.has_doubt() && !self.has_given_up_doubt
     }
 
-    pub(super) fn next_batch_id(&mut self) -> String {
+    /// Returns the row of the next batch, which ends at the offset `last`.
+    pub(super) fn next_batch_row(&mut self, last: &str) -> Row {
         self.batches += 1;
-        format!("{}-{}", self.nonce, self.batches)
+        self.machine.batch_row(last, &format!("{}-{}", self.nonce, self.batches))
+    }
+
+    /// Returns one of these consumers of the source that may be this one under a former name.
+    pub(super) fn find_former_name<'a>(&self, consumers: &'a [(String, Row)]) -> Option<&'a str> {
+        let started_at = self.term.claim.resource_telemetry.started_at;
+        let former = consumers.iter().find(|(name, row)| {
+            *name != self.key.consumer
+                && !self.settings.beside.contains(name)
+                && may_be_of_former_name(row, started_at)
+        });
+        former.map(|(name, _)| name.as_str())
     }
 
     pub(super) fn is_stopping(&self) -> bool {

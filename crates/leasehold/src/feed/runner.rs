@@ -8,7 +8,11 @@ use super::{
     settings::{Settings, validate_offset},
     source::{SourceProbe, validate_batch},
 };
-use crate::{BoxError, Term, observe::resources::cause_of, support::supervision::error_text};
+use crate::{
+    BoxError, Term,
+    observe::{event::wall_clock, resources::cause_of},
+    support::supervision::error_text,
+};
 use leasehold_core::{
     BoxFuture, FencedError,
     feed::{
@@ -59,6 +63,7 @@ where
             let result = match self.partition.machine.next_step(Instant::now()) {
                 Step::Load => self.load().await,
                 Step::Report(row) => self.write_row(row).await,
+                Step::Refuse(failure) => Err(failure.into()),
                 Step::Start => self.start().await,
                 Step::Resume => self.resume().await,
                 Step::Consume { limit } => self.consume(limit).await,
@@ -125,6 +130,9 @@ where
         }
         let mut tx = partition.unless_stopping(Self::begin(self.opened.as_ref())).await?;
         let row = own_statement(limit, self.database.load(&mut tx, &partition.key)).await?;
+        if partition.machine.needs_schema(&row) {
+            partition.machine.on_schema(own_statement(limit, self.database.current_schema(&mut tx)).await?);
+        }
         own_commit(limit, D::commit(tx)).await?;
 
         let position = row.position.clone();
@@ -156,7 +164,9 @@ where
         if let Some(end) = &end {
             validate_offset(end).map_err(|error| Failure::new(Cause::Gap, error))?;
         }
-        let position = if self.read(None, 1).await?.is_empty() && !self.partition.machine.awaits_start() {
+        let is_empty = self.read(None, 1).await?.is_empty();
+        self.refuse_former_name().await?;
+        let position = if is_empty && !self.partition.machine.awaits_start() {
             end.unwrap_or_else(|| OLDEST.to_owned())
         } else if self.partition.settings.starts_at_oldest {
             OLDEST.to_owned()
@@ -164,7 +174,23 @@ where
             let error = "this consumer has no offset in the feed, which is not new";
             return Err(Failure::new(Cause::Start, error).into());
         };
-        self.write_row(Row::at(position)).await
+        self.write_row(self.partition.machine.first_row(position, wall_clock())).await
+    }
+
+    /// This has a transaction of its own. At `SERIALIZABLE`, partitions that scan and write would all conflict.
+    async fn refuse_former_name(&mut self) -> Result<(), Halt> {
+        let partition = &mut self.partition;
+        let limit = partition.settings.timeout;
+        let mut tx = partition.unless_stopping(Self::begin(self.opened.as_ref())).await?;
+        let consumers =
+            own_statement(limit, self.database.consumers_of(&mut tx, &partition.key.source)).await?;
+        own_commit(limit, D::commit(tx)).await?;
+        let Some(name) = partition.find_former_name(&consumers) else { return Ok(()) };
+        let error = format!(
+            "this consumer has no offset in the feed, but the consumer {name} has one, and is not declared with \
+             `Consumer::beside`"
+        );
+        Err(Failure::new(Cause::Start, error).into())
     }
 
     async fn resume(&mut self) -> Result<(), Halt> {
@@ -219,7 +245,7 @@ where
         let prepare = call("`prepare`", limit, async { self.handler.prepare(records).await });
         let mut work = prepare.await.map_err(|error| failure(error_text(&*error)))?;
 
-        let row = Row { batch_id: Some(self.partition.next_batch_id()), ..Row::at(last) };
+        let row = self.partition.next_batch_row(last);
         let tx = Self::begin(self.opened.as_ref()).await?;
         let mut tx = Self::swap(&self.partition, &self.database, tx, &row).await?;
         let write = call("`write`", limit, async { self.handler.write(&mut tx, records, &mut work).await });

@@ -14,12 +14,14 @@ const MAX_CONSUMER_BYTES: usize = 190;
 /// Keeps the key of a row within the limit of PostgreSQL's indexes.
 const MAX_TEXT_BYTES: usize = 1024;
 
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone)]
 pub(super) struct Settings {
     pub(super) batch: usize,
     pub(super) timeout: Duration,
     pub(super) poll: Duration,
     pub(super) starts_at_oldest: bool,
+    /// The other consumers of the source, which are no former names of this one.
+    pub(super) beside: Vec<String>,
 }
 
 impl Default for Settings {
@@ -29,6 +31,7 @@ impl Default for Settings {
             timeout: Duration::from_secs(30),
             poll: Duration::from_millis(250),
             starts_at_oldest: false,
+            beside: Vec::new(),
         }
     }
 }

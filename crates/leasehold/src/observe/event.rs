@@ -518,6 +518,6 @@ impl fmt::Debug for Events {
 
 /// Returns the timestamp for an event.
 #[allow(clippy::disallowed_methods, reason = "what people read may use the wall clock; no lease logic does")]
-fn wall_clock() -> SystemTime {
+pub(crate) fn wall_clock() -> SystemTime {
     SystemTime::now()
 }

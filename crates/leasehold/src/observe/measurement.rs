@@ -450,7 +450,7 @@ pub enum Measurement<'a> {
         committed: usize,
         /// The time since it has started, committed a batch, or found no new record.
         since_progress: Duration,
-        /// Why it has failed three times in a row: `record`, `resume`, `gap`, `start`, `source` or `database`.
+        /// Why it has failed three times in a row: `record`, `resume`, `gap`, `start`, `shared`, `source` or `database`.
         stall: Option<&'static str>,
         /// When the first record of its last read was produced. That is the oldest one that waits, except
         /// between a commit and the next read.

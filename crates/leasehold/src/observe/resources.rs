@@ -2,12 +2,17 @@
 
 use super::{
     cause::error_pattern,
+    event::wall_clock,
     measurement::{Measurement, Meters},
     spans::Traces,
     telemetry,
 };
 use leasehold_core::{FencedError, Mark, ReplicaId, causes, sync::lock};
-use std::{collections::BTreeMap, sync::Mutex, time::Duration};
+use std::{
+    collections::BTreeMap,
+    sync::Mutex,
+    time::{Duration, SystemTime},
+};
 use tokio::time::Instant;
 
 /// An outage hits all terms of a node at once, so each warning is logged once in this time.
@@ -16,18 +21,31 @@ const WARNING_PERIOD: Duration = Duration::from_secs(30);
 const MAX_WARNINGS: usize = 32;
 
 /// What the resources of all terms of a node report to.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct ResourceTelemetry {
     pub(crate) traces: Traces,
+    /// When the node was started, or the session lock was taken.
+    pub(crate) started_at: SystemTime,
     /// `None` under a session lock, which has no node.
     meters: Option<(ReplicaId, Meters)>,
     /// When each recent warning was logged.
     logged_at: Mutex<BTreeMap<String, Instant>>,
 }
 
+impl Default for ResourceTelemetry {
+    fn default() -> Self {
+        Self {
+            traces: Traces::default(),
+            started_at: wall_clock(),
+            meters: None,
+            logged_at: Mutex::default(),
+        }
+    }
+}
+
 impl ResourceTelemetry {
     pub(crate) fn new(traces: Traces, replica: ReplicaId, meters: Meters) -> Self {
-        Self { traces, meters: Some((replica, meters)), logged_at: Mutex::default() }
+        Self { traces, meters: Some((replica, meters)), ..Self::default() }
     }
 
     pub(crate) fn record(&self, measurement: &Measurement<'_>) {

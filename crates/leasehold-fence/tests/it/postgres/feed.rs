@@ -6,6 +6,7 @@ mod failover;
 mod health;
 mod ledger;
 mod operating;
+mod owners;
 mod scale;
 mod stage;
 mod streams;

@@ -109,3 +109,28 @@ async fn a_handler_that_fails_after_its_own_commit_ends_the_consumer() {
     let error = within(consumer.batch(10).start_at_oldest().run()).await.unwrap_err().to_string();
     assert!(error.contains("has sent COMMIT") && error.contains("offset 010"), "{error}");
 }
+
+#[tokio::test]
+async fn a_new_name_does_not_start_at_the_oldest_record_beside_a_former_one() {
+    let folder = TempDir::new().unwrap();
+    let connect = || Connection::open(folder.path().join("copy.db")).unwrap();
+    let operator = connect();
+    operator.execute_batch("PRAGMA journal_mode = WAL; CREATE TABLE copy (n)").unwrap();
+    let first_node = Node::connect("memory:").await.unwrap();
+    let deploy = async |name: &'static str| {
+        let database = Database::new(connect());
+        let node = Node::builder(first_node.store().clone()).start().await.unwrap();
+        let work =
+            move |term| Consumer::new(term, name, Hundred, database.clone(), Copying).start_at_oldest().run();
+        (node.election(name).lead(work).await.unwrap(), node)
+    };
+    let copies = "SELECT format('%d', count(*)) FROM copy";
+    let former = deploy("copy").await;
+    until(&operator, copies, "100").await;
+    drop(former);
+
+    let _renamed = deploy("mirror").await;
+    let stalls = "SELECT consumer FROM leasehold_progress WHERE error LIKE '%the consumer copy has one%'";
+    until(&operator, stalls, "mirror").await;
+    until(&operator, copies, "100").await;
+}

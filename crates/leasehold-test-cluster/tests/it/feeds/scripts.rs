@@ -281,3 +281,40 @@ fn bad_names_and_settings_fail_at_once() {
         Ok(())
     });
 }
+
+/// The numbers from 1 to 3.
+struct Three;
+
+impl Source for Three {
+    type Value = ();
+
+    fn name(&self) -> &'static str {
+        "three"
+    }
+
+    async fn read(&self, after: Option<&str>, limit: usize) -> Result<Vec<Record<()>>, BoxError> {
+        let last: u32 = after.unwrap_or("0").parse()?;
+        Ok((last + 1..=3).take(limit).map(|number| Record::new(number, ())).collect())
+    }
+}
+
+#[test]
+fn only_a_declared_consumer_starts_beside_the_offset_of_another() {
+    run(seeds(1), async |cluster| {
+        let database = cluster.resource(0);
+        database.set_position("ledger", "three", "3");
+        let guard = cluster.node.lease("feed").acquire().await?;
+        let consumer = |name| {
+            Consumer::new(guard.term().clone(), name, Three, database.clone(), Count).start_at_oldest()
+        };
+        let _ = tokio::time::timeout(SETTLE, consumer("audit").run()).await;
+        assert_eq!(database.with(|count| *count), 0, "I36");
+        let stall = database.stall("audit", "three").unwrap();
+        assert!(stall.contains("the consumer ledger has one"), "{stall}");
+
+        let _ = tokio::time::timeout(SETTLE, consumer("audit").beside("ledger").run()).await;
+        assert_eq!(database.with(|count| *count), 3);
+        assert_eq!(database.stall("audit", "three"), None);
+        Ok(())
+    });
+}

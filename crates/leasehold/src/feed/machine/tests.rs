@@ -176,3 +176,29 @@ fn all_records_before_a_bad_one_are_committed_in_few_batches() {
         }
     }
 }
+
+#[test]
+fn another_environment_stalls_although_the_owner_commits_and_leaves_the_owners_stall_alone() {
+    let owned =
+        |position: u32| Row { batch_id: Some("b-1 schema=live".into()), ..Row::at(position.to_string()) };
+    let now = Instant::now();
+    let mut machine = Machine::new("a".into(), &Settings::default(), now);
+    machine.on_schema(Some("staging".into()));
+    let fail_at = |machine: &mut Machine, row: Row| {
+        assert!(machine.needs_schema(&row));
+        machine.on_loaded(row, now);
+        let Step::Refuse(failure) = machine.next_step(now) else { panic!("I36") };
+        machine.on_failure(failure);
+    };
+    for position in 0..STALL_AFTER {
+        fail_at(&mut machine, owned(position));
+    }
+    fail_at(&mut machine, Row { cause: Some("record".into()), ..owned(7) });
+    machine.on_loaded(owned(8), now);
+    let Step::Report(report) = machine.next_step(now) else { panic!("no report") };
+    assert_eq!((report.known_cause(), report.batch_id), (Some(Cause::Shared), owned(8).batch_id));
+
+    machine.on_loaded(Row::at("8"), now);
+    assert!(machine.stall().is_none());
+    assert_eq!(machine.batch_row("9", "a-1").batch_id.as_deref(), Some("a-1 schema=staging"));
+}

@@ -120,6 +120,9 @@ pub(super) struct Worker {
     db: Db,
     redis: Connection,
     pub(super) ledger: Ledger,
+    /// The name of the consumer.
+    pub(super) name: &'static str,
+    pub(super) starts_at_oldest: bool,
 }
 
 #[derive(Clone)]
@@ -132,7 +135,11 @@ enum Db {
 impl Worker {
     /// Connects as the role `app`, with a pool of 8.
     pub(super) fn new(adapter: Adapter, postgres: SocketAddr, redis_url: &str) -> Self {
-        let url = format!("postgres://app@{postgres}/postgres?sslmode=disable");
+        Self::of_role("app", adapter, postgres, redis_url)
+    }
+
+    pub(super) fn of_role(role: &str, adapter: Adapter, postgres: SocketAddr, redis_url: &str) -> Self {
+        let url = format!("postgres://{role}@{postgres}/postgres?sslmode=disable");
         let db = match adapter {
             Adapter::Tokio => Db::Tokio(deadpool(&url, 8)),
             #[cfg(feature = "sqlx")]
@@ -141,7 +148,8 @@ impl Worker {
                 Db::Sqlx(leasehold_fence::sqlx::Database::new(pool.unwrap()))
             }
         };
-        Self { db, redis: Connection::from_url(redis_url).unwrap(), ledger: Ledger::default() }
+        let redis = Connection::from_url(redis_url).unwrap();
+        Self { db, redis, ledger: Ledger::default(), name: NAME, starts_at_oldest: false }
     }
 
     pub(super) fn in_schema(self, schema: &Identifier) -> Self {
@@ -157,14 +165,20 @@ impl Worker {
         let stream = Stream::new(self.redis, streams::key(shard));
         let ledger = Ledger { shard, ..self.ledger };
         match self.db {
-            Db::Tokio(db) => Consumer::new(term, NAME, stream, db, ledger).run().await,
+            Db::Tokio(db) => {
+                let consumer = Consumer::new(term, self.name, stream, db, ledger);
+                if self.starts_at_oldest { consumer.start_at_oldest() } else { consumer }.run().await
+            }
             #[cfg(feature = "sqlx")]
-            Db::Sqlx(db) => Consumer::new(term, NAME, stream, db, ledger).run().await,
+            Db::Sqlx(db) => {
+                let consumer = Consumer::new(term, self.name, stream, db, ledger);
+                if self.starts_at_oldest { consumer.start_at_oldest() } else { consumer }.run().await
+            }
         }
     }
 
     pub(super) async fn peek(&self, shard: u32) -> Option<Row> {
-        let key = Key { consumer: NAME.to_owned(), source: streams::key(shard) };
+        let key = Key { consumer: self.name.to_owned(), source: streams::key(shard) };
         match &self.db {
             Db::Tokio(db) => db.peek(&key).await.unwrap(),
             #[cfg(feature = "sqlx")]

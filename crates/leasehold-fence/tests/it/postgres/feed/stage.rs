@@ -18,7 +18,7 @@ pub(super) struct Stage<'a> {
     pub(super) server: &'a PostgresServer,
     pub(super) streams: Streams,
     pub(super) node: Node,
-    adapter: Adapter,
+    pub(super) adapter: Adapter,
 }
 
 /// A consumer under a lease of its own. Dropping it ends the term.
@@ -51,7 +51,11 @@ impl<'a> Stage<'a> {
     }
 
     pub(super) async fn spawn(&self, worker: &Worker, shard: u32) -> Running {
-        let guard = self.node.lease(format!("ledger/{shard}")).ttl(TTL).acquire().await.unwrap();
+        self.spawn_under(&format!("ledger/{shard}"), worker, shard).await
+    }
+
+    pub(super) async fn spawn_under(&self, lease: &str, worker: &Worker, shard: u32) -> Running {
+        let guard = self.node.lease(lease).ttl(TTL).acquire().await.unwrap();
         let term = guard.term().clone();
         Running { task: tokio::spawn(worker.clone().consume(shard, term)), _guard: guard }
     }

@@ -1,0 +1,97 @@
+//! What a row says about its owner.
+//!
+//! All of it is in the column `batch_id`, as `BATCH began=MICROSECONDS schema=NAME`, and each part may be missing.
+//! So it needs no migration, which a consumer's role may not run. An earlier release takes the whole text for the
+//! id of a batch, and replaces it with its next one.
+
+use leasehold_core::feed::destination::{Row, UNDECIDED};
+use std::time::{SystemTime, UNIX_EPOCH};
+
+const BEGAN: &str = " began=";
+/// This part is the last, because a name can contain anything.
+const SCHEMA: &str = " schema=";
+
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(super) struct Stamp<'a> {
+    /// The id of the last batch, or empty.
+    pub(super) batch: &'a str,
+    /// When the consumer chose its first position by itself, in microseconds since 1970.
+    pub(super) began: Option<u128>,
+    /// The schema that the consumer's handler writes to.
+    pub(super) schema: Option<&'a str>,
+}
+
+impl<'a> Stamp<'a> {
+    pub(super) fn of(row: &'a Row) -> Self {
+        let (rest, schema) = split_off(row.batch_id.as_deref().unwrap_or_default(), SCHEMA);
+        let (batch, began) = split_off(rest, BEGAN);
+        Self { batch, began: began.and_then(|micros| micros.parse().ok()), schema }
+    }
+
+    /// Returns the value of the column.
+    pub(super) fn encode(self) -> Option<String> {
+        let began = self.began.map(|micros| format!("{BEGAN}{micros}")).unwrap_or_default();
+        let schema = self.schema.map(|name| format!("{SCHEMA}{name}")).unwrap_or_default();
+        let text = format!("{}{began}{schema}", self.batch);
+        if text.is_empty() { None } else { Some(text) }
+    }
+}
+
+/// Returns whether another consumer's row may be that of a former name, for a replica that started at this time.
+///
+/// A rename needs a deploy. So it cannot be one if the other consumer has begun while this replica was running.
+/// One that has begun by itself and has committed nothing has no record that could be applied twice.
+pub(super) fn may_be_of_former_name(row: &Row, replica_started_at: SystemTime) -> bool {
+    let stamp = Stamp::of(row);
+    let is_new =
+        stamp.began.is_some_and(|began| stamp.batch.is_empty() || began >= micros(replica_started_at));
+    row.position != UNDECIDED && !is_new
+}
+
+pub(super) fn micros(time: SystemTime) -> u128 {
+    time.duration_since(UNIX_EPOCH).unwrap_or_default().as_micros()
+}
+
+fn split_off<'a>(text: &'a str, label: &str) -> (&'a str, Option<&'a str>) {
+    text.split_once(label).map_or((text, None), |(rest, value)| (rest, Some(value)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::time::Duration;
+
+    fn row(position: &str, batch_id: Option<&str>) -> Row {
+        Row { batch_id: batch_id.map(str::to_owned), ..Row::at(position) }
+    }
+
+    #[test]
+    fn each_part_may_be_missing() {
+        let odd_name = "a began=1 schema=b";
+        for (text, stamp) in [
+            (None, Stamp::default()),
+            (Some("f0-1"), Stamp { batch: "f0-1", ..Stamp::default() }),
+            (Some(" began=7"), Stamp { began: Some(7), ..Stamp::default() }),
+            (Some("f0-1 began=7 schema=app"), Stamp { batch: "f0-1", began: Some(7), schema: Some("app") }),
+            (Some(" schema=a began=1 schema=b"), Stamp { schema: Some(odd_name), ..Stamp::default() }),
+        ] {
+            assert_eq!(Stamp::of(&row("5", text)), stamp);
+            assert_eq!(stamp.encode().as_deref(), text);
+        }
+    }
+
+    #[test]
+    fn only_a_row_that_is_known_to_be_new_is_no_former_name() {
+        let started_at = UNIX_EPOCH + Duration::from_micros(7);
+        for (position, batch_id, may_be) in [
+            ("5", None, true),
+            ("5", Some("f0-1"), true),
+            ("5", Some("f0-1 began=6"), true),
+            ("5", Some("f0-1 began=7"), false),
+            ("", Some(" began=6"), false),
+            (UNDECIDED, None, false),
+        ] {
+            assert_eq!(may_be_of_former_name(&row(position, batch_id), started_at), may_be, "{batch_id:?}");
+        }
+    }
+}
