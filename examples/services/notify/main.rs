@@ -89,6 +89,7 @@ impl<S: Storage> Actor for Root<S> {
         let feed = self.storage.feed(self.index);
         let consumer = Consumer::new(self.term.clone(), NAME, feed, self.storage.database(), delivery);
         // At the very first start, a request can append to the feed before its consumer has an offset.
+        // Starting at the oldest record is safe, because an inbox takes each id only once.
         Ok((filter, consumer.start_at_oldest().spawn_linked(me.get_cell()).await?))
     }
 
@@ -178,7 +179,9 @@ impl<S: Storage> Handler<Transaction<S>, Entry, Batch> for Delivery<S> {
         for Record { offset, value, .. } in records {
             let field = |name| value.text(name).ok_or_else(|| format!("the entry has no {name}"));
             let [user, topic, text] = ["user", "topic", "text"].map(|name| field(name).map(String::from));
-            batch.push(Notification { id: offset.clone(), user: user?, topic: topic?, text: text? });
+            // What follows the `#` in the offset of a stream can differ when an entry is read again.
+            let id = offset.split('#').next().unwrap_or(offset).to_owned();
+            batch.push(Notification { id, user: user?, topic: topic?, text: text? });
         }
         Ok(ractor::call!(self.filter, Job::DropMuted, batch)?)
     }

@@ -29,9 +29,11 @@ pub(crate) trait Storage: Clone + Send + Sync + 'static {
     fn inbox(&self, user: String) -> impl Future<Output = Result<Vec<Notification>>> + Send;
     /// Reads the revision first, so that a change in between makes the result count as outdated.
     fn load_mutes(self, partition: u32) -> impl Future<Output = Result<Mutes>> + Send;
+    /// Deletes older notifications, but none that is still unread in the feed.
     fn delete_before(self, time: SystemTime) -> impl Future<Output = Result> + Send;
 
     // These are fenced, so only the partition's leader can call them.
+    /// Does nothing if the inbox has that id.
     fn add_to_inbox(
         &self,
         tx: &mut Transaction<Self>,

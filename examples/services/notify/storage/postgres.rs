@@ -12,7 +12,7 @@ const TABLES: &str = "DO $$ BEGIN
     PERFORM pg_advisory_xact_lock(hashtext('notify'));
     IF EXISTS (SELECT FROM pg_tables WHERE schemaname = current_schema AND tablename = 'inbox') THEN RETURN; END IF;
     CREATE TABLE inbox (number bigserial, id text, name text, topic text, text text, at timestamptz DEFAULT now(),
-        PRIMARY KEY (name, number));
+        PRIMARY KEY (name, number), UNIQUE (name, id));
     CREATE TABLE mute (part bigint, name text, topics text, PRIMARY KEY (part, name));
     CREATE TABLE revision (part bigint PRIMARY KEY, revision bigint);
 END $$";
@@ -77,16 +77,21 @@ impl Storage for Postgres {
         let sql = "DELETE FROM inbox WHERE at < to_timestamp($1)";
         query(sql).bind(time.as_secs_f64()).execute(&self.pool).await?;
         for partition in 0..PARTITIONS {
+            let sql = "SELECT position FROM leasehold.progress WHERE source = $1";
+            let positions: Vec<String> =
+                query_scalar(sql).bind(stream_key(partition)).fetch_all(&self.pool).await?;
+            let unread = positions.iter().map(|position| first_unread(position).unwrap_or_default()).min();
+            let (millis, sequence) = unread.unwrap_or_default().min((time.as_millis(), 0));
             let mut trim = redis::cmd("XTRIM");
-            trim.arg(stream_key(partition)).arg("MINID").arg(time.as_millis().to_string());
+            trim.arg(stream_key(partition)).arg("MINID").arg(format!("{millis}-{sequence}"));
             trim.exec_async(&mut self.redis).await?;
         }
         Ok(())
     }
 
     async fn add_to_inbox(&self, tx: &mut Transaction, new: &Notification) -> Result {
-        let insert = query("INSERT INTO inbox (id, name, topic, text) VALUES ($1, $2, $3, $4)");
-        insert.bind(&new.id).bind(&new.user).bind(&new.topic).bind(&new.text).execute(&mut **tx).await?;
+        let sql = "INSERT INTO inbox (id, name, topic, text) VALUES ($1, $2, $3, $4) ON CONFLICT DO NOTHING";
+        query(sql).bind(&new.id).bind(&new.user).bind(&new.topic).bind(&new.text).execute(&mut **tx).await?;
         Ok(())
     }
 
@@ -105,4 +110,13 @@ impl Storage for Postgres {
         query(sql).bind(i64::from(partition)).bind(mute.revision).execute(&mut *tx).await?;
         Ok(tx.commit().await?)
     }
+}
+
+/// Returns the id that follows an offset `MILLIS-SEQUENCE#COUNT`. Any other position is from an operator, or lacks
+/// the count by which the consumer tells this trim from a loss.
+fn first_unread(position: &str) -> Option<(u128, u128)> {
+    let (id, count) = position.split_once('#')?;
+    count.parse::<u64>().ok()?;
+    let (millis, sequence) = id.split_once('-')?;
+    Some((millis.parse().ok()?, sequence.parse::<u128>().ok()? + 1))
 }

@@ -3,7 +3,7 @@
 use super::{Mute, Storage};
 use crate::{Mutes, Notification, Result};
 use leasehold::TraceContext;
-use leasehold::feed::{Record, Source};
+use leasehold::feed::{Gap, Record, Source};
 use leasehold_fence::redis::Entry;
 use leasehold_fence::sqlite::{Database, Opened, Transaction};
 use rusqlite::{Connection, Row};
@@ -17,6 +17,7 @@ const TABLES: &str = "
     CREATE INDEX IF NOT EXISTS feed_by_part ON feed (part);
     CREATE TABLE IF NOT EXISTS inbox (number INTEGER PRIMARY KEY, id, name, topic, text, at DEFAULT (unixepoch()));
     CREATE INDEX IF NOT EXISTS inbox_by_name ON inbox (name);
+    CREATE INDEX IF NOT EXISTS inbox_by_id ON inbox (id);
     CREATE TABLE IF NOT EXISTS mute (part, name, topics, PRIMARY KEY (part, name));
     CREATE TABLE IF NOT EXISTS revision (part PRIMARY KEY, revision)";
 const REVISION: &str = "SELECT coalesce(max(revision), 0) FROM revision WHERE part = ?1";
@@ -87,14 +88,15 @@ impl Storage for Sqlite {
     async fn delete_before(self, time: SystemTime) -> Result {
         let seconds = time.duration_since(UNIX_EPOCH)?.as_secs_f64();
         self.run(move |db| db.execute("DELETE FROM inbox WHERE at < ?1", [seconds])).await?;
-        // The feed loses only what is consumed, so it never has a gap.
-        let sql = "DELETE FROM feed WHERE number <= (SELECT min(CAST(position AS INTEGER)) \
+        // The feed loses only what is consumed, so it never has a gap. The position of a stall may be mistyped.
+        let sql = "DELETE FROM feed WHERE number <= (SELECT min(iif(error IS NULL, CAST(position AS INTEGER), 0)) \
             FROM leasehold_progress WHERE source = CAST(part AS TEXT))";
         self.run(|db| db.execute(sql, []).map(drop)).await
     }
 
     async fn add_to_inbox(&self, tx: &mut Transaction, new: &Notification) -> Result {
-        let sql = "INSERT INTO inbox (id, name, topic, text) VALUES (?1, ?2, ?3, ?4)";
+        let sql = "INSERT INTO inbox (id, name, topic, text) SELECT ?1, ?2, ?3, ?4 \
+            WHERE NOT EXISTS (SELECT 1 FROM inbox WHERE id = ?1)";
         tx.execute(sql, [&new.id, &new.user, &new.topic, &new.text])?;
         Ok(())
     }
@@ -126,9 +128,18 @@ impl Source for Feed {
     }
 
     async fn read(&self, after: Option<&str>, limit: usize) -> Result<Vec<Record<Entry>>> {
+        let after = after
+            .map_or(Ok(0), str::parse::<i64>)
+            .map_err(|_| Gap::new("the position is no number", None))?;
+        let sql = "SELECT coalesce(max(seq), 0) FROM sqlite_sequence WHERE name = 'feed'";
+        let end: i64 = self.sqlite.run(|db| db.query_row(sql, [], |row| row.get(0))).await?;
+        if after > end {
+            return Err(Gap::new(format!("the feed ends at {end}, before the position"), None).into());
+        }
+
         let sql = "SELECT number, name, topic, text, trace FROM feed \
             WHERE part = ?1 AND number > ?2 ORDER BY number LIMIT ?3";
-        let values = (self.partition, after.map_or(Ok(0), str::parse::<i64>)?, i64::try_from(limit)?);
+        let values = (self.partition, after, i64::try_from(limit)?);
         let parse = |row: &Row<'_>| {
             let (number, user, topic, text, trace): (i64, String, String, String, String) = row.try_into()?;
             let entry = Entry::from_iter([("user", user), ("topic", topic), ("text", text)]);

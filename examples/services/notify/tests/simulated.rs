@@ -67,6 +67,7 @@ impl Storage for Simulated {
 
     async fn add_to_inbox(&self, tx: &mut TestTransaction<Tables>, new: &Notification) -> Result {
         let new = new.clone();
+        // The test should notice a record that is applied twice, so this inbox takes an id again.
         tx.write(|tables| tables.inbox.push(new));
         Ok(())
     }
