@@ -1,4 +1,4 @@
 pub fn importer(term: Term, db: Database) -> Consumer<Database, Feed, Ledger> {
-    let feed = Feed(term.name().to_string());
-    Consumer::new(term.clone(), term.replica().to_string(), feed, db, Ledger(term)).start_at_oldest()
+    let feed = Feed(term.replica().to_string());
+    Consumer::new(term.clone(), "ledger", feed, db, Ledger(term)).start_at_oldest()
 }
