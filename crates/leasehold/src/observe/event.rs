@@ -516,7 +516,7 @@ impl fmt::Debug for Events {
     }
 }
 
-/// Returns the timestamp for an event.
+/// Returns the time of day, for an event, and for the start of a node or a consumer.
 #[allow(clippy::disallowed_methods, reason = "what people read may use the wall clock; no lease logic does")]
 pub(crate) fn wall_clock() -> SystemTime {
     SystemTime::now()
