@@ -1,8 +1,8 @@
 //! Checks that the user's types can read what is stored, without losing data. A replica checks a sample of
 //! the rows when it starts, and [`Check`] reads all of them on request.
 //!
-//! A *turn* is one run of an entity's handler. In *strict* mode, a replica refuses to drop stored data,
-//! instead of only warning about it.
+//! A *turn* is one run of an entity's handler. In *strict* mode, which is the default, a replica refuses
+//! to drop stored data, instead of only warning about it.
 
 use super::{
     mismatch::{Confidence, Finding, MAX_MISMATCHES, Mismatches},
@@ -36,8 +36,8 @@ use tokio::time::timeout;
 const LIST_PAGE_SIZE: usize = 500;
 /// How many values one request reads. If all have the largest size, that is 16 MiB.
 const READ_BATCH_SIZE: usize = 64;
-/// How long startup waits for the sample, except in strict mode. It is safe to give up, because each row is
-/// compared again when a handler needs it.
+/// How long startup waits for the sample, unless that can refuse the start. It is safe to give up, because
+/// each row is compared again when a handler needs it.
 const SAMPLE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Compares the type `E` with all rows of its kind, without serving. Created by [`Storage::check`].
@@ -88,8 +88,8 @@ const SAMPLE_TIMEOUT: Duration = Duration::from_secs(2);
 /// tasks. Of these, it reads 64 states and 64 other rows, spread over their versions and variants.
 ///
 /// Two findings can be wrong, and so never prevent startup: a field that `upgrade` seems to ignore, and a
-/// text that seems to be read as the variant of `#[serde(other)]`. They are logged. In strict mode, they also
-/// fail the turns of the affected keys.
+/// text that seems to be read as the variant of `#[serde(other)]`. They are logged, and fail the turns of
+/// the affected keys until you [declare the field](Entity::REMOVED_FIELDS).
 #[must_use = "nothing happens until `run` is called"]
 pub struct Check<E: Entity> {
     storage: Storage,
@@ -250,15 +250,16 @@ impl Comparer {
 
 /// Compares a sample of the rows, and logs what it finds.
 ///
-/// In strict mode, this fails if the database fails or a finding blocks startup. Otherwise it always
+/// With `may_refuse`, this fails if the database fails or a finding blocks startup. Otherwise it always
 /// succeeds, and gives up after [`SAMPLE_TIMEOUT`].
 pub(super) async fn check_sample(
     database: &dyn Database,
     comparer: &Comparer,
     mismatches: &Mismatches,
+    may_refuse: bool,
 ) -> Result<(), StorageError> {
     let comparison = compare_sample(database, comparer, mismatches);
-    if !mismatches.is_strict {
+    if !may_refuse {
         let error = match timeout(SAMPLE_TIMEOUT, comparison).await {
             Ok(Ok(_)) => return Ok(()),
             Ok(Err(fault)) => fault.why,
@@ -275,13 +276,13 @@ pub(super) async fn check_sample(
     let Some(first) = comparison.await?.into_iter().next() else { return Ok(()) };
     Err(StorageError::Unreadable(format!(
         "the entities of the kind `{}` are not served, because they are strict, and {}. Nothing was changed. \
-         Deploy a program that reads these rows, or declare a removed field; `Storage::check` finds all such \
-         rows",
-        comparer.kind, first.description
+         `Storage::check` finds all such rows",
+        comparer.kind,
+        first.with_remedy()
     )))
 }
 
-/// Compares a sample of the states and messages, and logs all findings. Returns those that keep a strict
+/// Compares a sample of the states and messages, and logs all findings. Returns those that can keep a
 /// replica from starting.
 async fn compare_sample(
     database: &dyn Database,
@@ -406,7 +407,13 @@ fn findings_of(
         Ok(Err(why)) => why,
         Err(_) => format!("this program panics when it reads a stored {stored}"),
     };
-    vec![Finding { row_label: stored, name: name(), description, confidence: Confidence::Certain }]
+    vec![Finding {
+        row_label: stored,
+        name: name(),
+        description,
+        removal: None,
+        confidence: Confidence::Certain,
+    }]
 }
 
 impl fmt::Display for CheckReport {

@@ -289,8 +289,8 @@ async fn keep_confirming(owner: Weak<Owner>) {
 }
 
 impl Checkpoint {
-    /// Sets whether [`save`](Self::save) fails instead of dropping a stored field. By default, it logs a
-    /// warning and drops the field.
+    /// Sets whether [`save`](Self::save) fails instead of dropping a stored field. Default: it does. With
+    /// `false`, it logs a warning and erases the field.
     ///
     /// This applies when an earlier term saved a value of the same version, with a field that your type
     /// lacks. To remove a field on purpose, save with another version. A [blank
@@ -357,8 +357,7 @@ impl Checkpoint {
     /// * [`StorageError::Invalid`] if the value exceeds 256 KiB as JSON, or cannot be deserialized again.
     /// * [`StorageError::Invalid`] if the messages exceed their limits. All later saves then fail too.
     /// * [`StorageError::Config`] if a message is addressed to a kind that is unknown to the database.
-    /// * [`StorageError::Unreadable`] if the checkpoint is [strict](Self::strict) and a field would be
-    ///   dropped.
+    /// * [`StorageError::Unreadable`] if a stored field [would be dropped](Self::strict). Nothing is saved.
     ///
     /// After any other error, the value may or may not have been saved, and this handle is no longer usable.
     pub async fn save<T: Serialize + DeserializeOwned>(

@@ -30,8 +30,7 @@ pub(super) const LONGEST_DELAY: Duration = Duration::from_hours(100 * 365 * 24);
 /// after the other. Each begins with the state as it is read from its JSON, so a field that serde skips is
 /// not kept. A value that JSON would change to `null` fails the turn: a NaN, an infinity, `Some(None)` or
 /// `Some(())`. Variants of an untagged enum must differ in their JSON: otherwise a value may be read back as
-/// an earlier variant and lose a field. That fails the turn in [strict](crate::Host::strict) mode, and logs a
-/// warning by default.
+/// an earlier variant and lose a field. That fails the turn too.
 ///
 /// A turn that returns `Err`, panics, takes [too long](crate::Host::turn_timeout) or exceeds a limit changes
 /// nothing, and affects no other key. Its caller gets [`Failed`](leasehold_service::CallError::Failed), with
@@ -87,7 +86,7 @@ pub trait Entity: Default + Serialize + DeserializeOwned + Send + 'static {
     ///
     /// * If its group belongs to another kind, startup fails.
     /// * If the group is new too, and [`replacing`](crate::Host::replacing) names the former group, startup
-    ///   fails in strict mode. Otherwise the replica logs a warning.
+    ///   fails too.
     /// * If the group is new and `replacing` is not set, the replica starts. It warns only if it finds,
     ///   within its first ten minutes, another kind that no replica serves.
     ///
@@ -96,7 +95,7 @@ pub trait Entity: Default + Serialize + DeserializeOwned + Send + 'static {
     const KIND: &'static str;
 
     /// The version of the state, which is stored with each row. Raise it when you add or change a field: a
-    /// program that does not know the field would drop it. Older rows pass through
+    /// program that does not know the field refuses the row. Older rows pass through
     /// [`upgrade`](Self::upgrade). Calls to an entity whose row is newer than
     /// [`READS_UP_TO`](Self::READS_UP_TO) fail.
     const VERSION: u32 = 1;
@@ -113,11 +112,11 @@ pub trait Entity: Default + Serialize + DeserializeOwned + Send + 'static {
     /// [`upgrade`](Self::upgrade) those rows, so it must be able to read them as they are.
     const READS_UP_TO: u32 = Self::VERSION;
 
-    /// The stored fields that this program drops on purpose. Dropping a field that is not listed logs a
-    /// warning, or fails the turn if the kind is [strict](crate::Host::strict). An unlisted field that is
-    /// empty, zero or `false` is preserved instead.
+    /// The stored fields that this program drops on purpose. A field that the type lacks and that is not
+    /// listed [fails the turn](crate::Host::strict), also if [`upgrade`](Self::upgrade) ignores it. An unlisted
+    /// field that is empty, zero or `false` is preserved instead.
     ///
-    /// Each entry is a path, as shown in that warning: the names in the JSON, joined by dots. `*` stands for
+    /// Each entry is a path, as shown in that error: the names in the JSON, joined by dots. `*` stands for
     /// any position in a list or key of a map, as in `lines.*.discount`. A path also covers everything nested
     /// in the field. Keep the entry for as long as any row contains the field.
     /// [`Storage::send_to_all`](crate::Storage::send_to_all) removes the field from all rows.

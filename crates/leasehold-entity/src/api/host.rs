@@ -45,7 +45,7 @@ const ROSTER_TTL: Duration = Duration::from_secs(15);
 /// # #[tokio::main(flavor = "current_thread", start_paused = true)]
 /// # async fn main() -> Result<(), BoxError> {
 /// let replica = Replica::in_memory().await?;
-/// let host = replica.storage.host::<Counter>(()).max_cached(10_000).strict(true);
+/// let host = replica.storage.host::<Counter>(()).max_cached(10_000);
 /// let counters = replica.serve_entities(replica.node.shards("counters", 4), host).await?;
 /// assert_eq!(call!(counters.key("ada"), Msg::Add, 5)?, 5);
 /// # Ok(())
@@ -89,7 +89,17 @@ pub struct Host<E: Entity> {
     shared: E::Shared,
     settings: Settings,
     tasks: Vec<TaskEntry<E>>,
-    is_strict: bool,
+    on_mismatch: OnMismatch,
+}
+
+/// What a replica does about a stored value that its types would drop.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum OnMismatch {
+    Warn,
+    /// The default. The row is safe, and one damaged row cannot keep a whole service from restarting.
+    FailTurn,
+    /// Like `FailTurn`, and a mismatch in the sample also refuses the start.
+    FailStart,
 }
 
 impl Storage {
@@ -109,7 +119,7 @@ impl Storage {
             replacing: Vec::new(),
             has_keys_in_spans: false,
         };
-        Host { storage: self.clone(), shared, settings, tasks: Vec::new(), is_strict: false }
+        Host { storage: self.clone(), shared, settings, tasks: Vec::new(), on_mismatch: OnMismatch::FailTurn }
     }
 }
 
@@ -227,25 +237,30 @@ impl<E: Entity> Host<E> {
         self
     }
 
-    /// Whether this replica refuses stored values that its types would drop. Default: it does not, and logs
-    /// one warning for each field or variant.
+    /// Changes what this replica does about stored values that its types would drop. Each such field or
+    /// variant is logged once in any case.
     ///
-    /// If it is strict, a turn fails if its state or message has a field that the type neither reads nor
-    /// [declares as removed](Entity::REMOVED_FIELDS). The row stays as it is. Affected messages, timers and
-    /// tasks stay queued until a program that can read them is deployed, and do not become dead letters. A
-    /// turn also fails if it would store such a value itself. A field that is empty, zero or `false` is
-    /// [kept, and not refused](crate::Check#blank-fields).
+    /// | setting | a turn that meets such a value | a start beside such a row |
+    /// |---|---|---|
+    /// | none | fails, and the row stays as it is | succeeds |
+    /// | `strict(true)` | fails, and the row stays as it is | fails, so that a rolling deploy stops early |
+    /// | `strict(false)` | goes on, and **erases the value** | succeeds |
     ///
-    /// In strict mode, [`serve`](Self::serve) also fails in these cases:
+    /// A turn fails if its state or message has a field that the type neither reads nor [declares as
+    /// removed](Entity::REMOVED_FIELDS). Affected messages, timers and tasks stay queued until a program that
+    /// can read them is deployed, and do not become dead letters. A turn also fails if it would store such a
+    /// value itself. A field that is empty, zero or `false` is [kept, and not
+    /// refused](crate::Check#blank-fields).
     ///
-    /// * A sample of the rows contains such a field, or a version, variant or task type that the program
-    ///   cannot read. Mismatches in messages inserted with SQL are only logged. The sample can miss rare
-    ///   rows, so use [`Storage::check`] to read them all.
-    /// * The kind is new, and this group [replaces](Self::replacing), or is replaced by, a group that serves
-    ///   another kind.
+    /// With `strict(true)`, [`serve`](Self::serve) fails if a sample of the rows contains such a field, or a
+    /// version, variant or task type that the program cannot read. Mismatches in messages inserted with SQL
+    /// are only logged. The sample can miss rare rows, so use [`Storage::check`] to read them all.
+    ///
+    /// Except with `strict(false)`, `serve` also fails if the kind is new, and this group
+    /// [replaces](Self::replacing), or is replaced by, a group that serves another kind.
     ///
     /// # Unknown blank fields
-    /// With or without this setting, an unknown field that is empty, zero or `false` stays with the struct
+    /// With any setting, an unknown field that is empty, zero or `false` stays with the struct
     /// that contains it. Such a row is compared with its stored form in each turn, which costs time, so
     /// declare the field as removed if no program will use it again. Whether the field survives a turn
     /// depends on what the handler does with its struct:
@@ -267,7 +282,7 @@ impl<E: Entity> Host<E> {
     /// leaves out those that are still in doubt. It recognizes a kept field by a tab before the field's name
     /// in the JSON, which a cast to `jsonb` removes.
     pub const fn strict(mut self, is_strict: bool) -> Self {
-        self.is_strict = is_strict;
+        self.on_mismatch = if is_strict { OnMismatch::FailStart } else { OnMismatch::Warn };
         self
     }
 
@@ -364,7 +379,7 @@ impl<E: Entity> Host<E> {
     /// Returns a [`ServeError`] if:
     ///
     /// * A setting is invalid, the storage is read-only, or the network is not listening.
-    /// * A check of [strict](Self::strict) mode fails.
+    /// * The stored entities [do not fit the program](Self::strict).
     /// * The kind already belongs to another group, which this one does not replace.
     /// * The kind belongs to another lease store, or is being renamed.
     /// * The group already serves another kind, or uses another database.
@@ -388,7 +403,7 @@ impl<E: Entity> Host<E> {
     /// # }
     /// ```
     pub async fn serve(self, network: &Network, shards: ShardsBuilder) -> Result<Shards, ServeError> {
-        let Self { storage, shared, settings, tasks, is_strict } = self;
+        let Self { storage, shared, settings, tasks, on_mismatch } = self;
         let comparer = Comparer::of(&tasks);
         let clock = storage.database().clock();
         let keep_history = settings.keep_history;
@@ -399,7 +414,7 @@ impl<E: Entity> Host<E> {
         let join_group: JoinGroup = |network, shards, unfit, make_handler| {
             Box::pin(extension::serve::<E::Protocol>(network, shards, unfit, make_handler))
         };
-        ErasedHost { storage, settings, is_strict, comparer, make_runner, join_group }
+        ErasedHost { storage, settings, on_mismatch, comparer, make_runner, join_group }
             .serve(network, shards)
             .await
     }
@@ -409,7 +424,7 @@ impl<E: Entity> Host<E> {
 struct ErasedHost {
     storage: Storage,
     settings: Settings,
-    is_strict: bool,
+    on_mismatch: OnMismatch,
     comparer: Comparer,
     make_runner: Box<dyn FnOnce(Mismatches) -> Box<dyn Runner> + Send>,
     join_group: JoinGroup,
@@ -436,7 +451,8 @@ impl ErasedHost {
     /// Runs the startup checks, joins the group, and assigns the kind to it. If the assignment fails, this
     /// replica leaves the group again.
     async fn start(self, network: &Network, shards: ShardsBuilder) -> Result<Shards, ServeError> {
-        let Self { storage, settings, is_strict, comparer, make_runner, join_group } = self;
+        let Self { storage, settings, on_mismatch, comparer, make_runner, join_group } = self;
+        let is_strict = on_mismatch != OnMismatch::Warn;
         // Entities isolate a message that crashes the process, so the shard need not pause, and its other
         // keys go on.
         let shards = shards.pause_after_crashes(false);
@@ -465,7 +481,8 @@ impl ErasedHost {
         let mut mismatches = Mismatches::new(kind);
         mismatches.is_strict = is_strict;
         mismatches.metric = Some((Instruments::of(shards.node()), layout.name().clone()));
-        check_sample(&**storage.database(), &comparer, &mismatches).await?;
+        check_sample(&**storage.database(), &comparer, &mismatches, on_mismatch == OnMismatch::FailStart)
+            .await?;
 
         // Compare the configuration with the other replicas, and build the state that all shards share.
         let announced = announce(&storage, &settings, shards.node(), &layout).await?;

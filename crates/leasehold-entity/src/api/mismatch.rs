@@ -1,6 +1,6 @@
 //! Reports *mismatches*: stored values that the user's types would drop, or cannot read. Each cause is logged
-//! once. In strict mode, a mismatch also fails the entity's *turn* (a run of its handler) or the checkpoint's
-//! save.
+//! once. In strict mode, which is the default, a mismatch also fails the entity's *turn* (a run of its
+//! handler) or the checkpoint's save.
 //!
 //! An unknown field that is *blank* (empty, zero or `false`) is not a mismatch. It is preserved where
 //! possible, and only logged otherwise.
@@ -26,6 +26,8 @@ pub(super) struct Finding {
     pub(super) name: String,
     /// A sentence for logs and errors.
     pub(super) description: String,
+    /// How to drop the value on purpose. `None` if the row cannot be read at all.
+    pub(super) removal: Option<String>,
     pub(super) confidence: Confidence,
 }
 
@@ -57,7 +59,22 @@ impl Finding {
         } else {
             format!("this program would drop `{path}` from a stored {row_label}")
         };
-        Self { row_label, name: path, description, confidence }
+        let removal = match row_label {
+            "state" => format!("add \"{path}\" to `Entity::REMOVED_FIELDS`"),
+            "message" => format!("add \"{path}\" to `Entity::REMOVED_MESSAGE_FIELDS`"),
+            "task" => format!("add \"{path}\" to `Task::REMOVED_FIELDS`"),
+            _ => "save under a new version, or call `Checkpoint::strict(false)`".to_owned(),
+        };
+        Self { row_label, name: path, description, removal: Some(removal), confidence }
+    }
+
+    /// Returns the description, followed by what mends the mismatch.
+    pub(super) fn with_remedy(&self) -> String {
+        let refusal = format!("{}. Deploy a program that reads it", self.description);
+        match &self.removal {
+            Some(removal) => format!("{refusal}; to drop it on purpose, {removal}"),
+            None => refusal,
+        }
     }
 }
 
@@ -97,7 +114,7 @@ impl Mismatches {
     pub(super) const fn new(kind: &'static str) -> Self {
         Self {
             kind,
-            is_strict: false,
+            is_strict: true,
             logged: LoggedCauses::new(),
             logged_blanks: LoggedCauses::new(),
             metric: None,
@@ -162,13 +179,13 @@ impl Mismatches {
         })
     }
 
-    /// Logs the findings of a row. In strict mode, fails with the description of the first one.
+    /// Logs the findings of a row. In strict mode, fails with the first one and its remedy.
     pub(super) fn admit(&self, findings: &[Finding]) -> Result<(), String> {
         for finding in findings {
             self.log(finding);
         }
         match findings.first() {
-            Some(first) if self.is_strict => Err(first.description.clone()),
+            Some(first) if self.is_strict => Err(first.with_remedy()),
             _ => Ok(()),
         }
     }

@@ -1,5 +1,6 @@
 //! A program is compared with the rows that another one has stored.
 
+mod defaults;
 mod roll_forward;
 mod rules;
 mod shapes;
@@ -178,7 +179,7 @@ fn insert_due(sql: &Sql, values: &str) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn by_default_each_dropped_field_is_logged_once_and_the_work_goes_on() {
+async fn without_strictness_each_dropped_field_is_logged_once_and_the_work_goes_on() {
     let log = MismatchLog::default();
     let _log = tracing_subscriber::registry().with(log.clone()).set_default();
     let (served, sql) = serve_in_memory(false).await;
@@ -320,7 +321,7 @@ async fn a_blank_field_of_work_is_logged_and_one_of_an_upgraded_state_is_kept() 
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_start_warns_by_default_and_is_not_refused_for_a_message_from_sql_or_a_dead_letter() {
+async fn a_start_warns_without_strictness_and_is_not_refused_for_a_message_from_sql_or_a_dead_letter() {
     let log = MismatchLog::default();
     let _log = tracing_subscriber::registry().with(log.clone()).set_default();
     for (is_strict, version, name) in [(false, "1", "Renew"), (true, "NULL", "from SQL")] {

@@ -328,14 +328,14 @@ async fn a_send_to_all_does_not_end_because_the_states_have_moved(cluster: Clust
     assert_eq!(send_to_all::<NEW>(&cluster).await, Ok(1));
 }
 
-async fn start_strictly<const NAME: usize>(
+async fn start_replacing<const NAME: usize>(
     cluster: &Cluster,
     group_name: &str,
     former: Option<&str>,
 ) -> Result<Running, ServeError> {
     let node = cluster.node(group_name).await;
     let replica = Replica::new(node.clone(), network(&node).await, cluster.storage().await);
-    let mut host = replica.storage.host::<Plan<NAME>>(()).strict(true);
+    let mut host = replica.storage.host::<Plan<NAME>>(());
     if let Some(former) = former {
         host = host.replacing(former);
     }
@@ -344,19 +344,19 @@ async fn start_strictly<const NAME: usize>(
 }
 
 #[tokio::test]
-async fn a_strict_program_does_not_start_empty_if_the_group_changes_with_the_kind() {
+async fn a_program_does_not_start_empty_if_the_group_changes_with_the_kind() {
     let cluster = Cluster::sqlite();
     stop(&cluster, start::<OLD>(&cluster, "plans").await.unwrap(), "plans").await;
-    let started = start_strictly::<NEW>(&cluster, "more", Some("plans")).await;
+    let started = start_replacing::<NEW>(&cluster, "more", Some("plans")).await;
     let refused = started.err().expect("the renaming was forgotten").to_string();
     assert!(refused.contains("`leasehold entity rename old new`"), "{refused}");
 
     admin(&cluster).await.rename("old", "new").await.unwrap();
-    let _new = start_strictly::<NEW>(&cluster, "more", Some("plans")).await.unwrap();
+    let _new = start_replacing::<NEW>(&cluster, "more", Some("plans")).await.unwrap();
     let store = leasehold::StoreHandle::new(cluster.store.clone());
     let roster = "plans/successor".try_into().unwrap();
     eventually("the successor is named", async || !store.candidates(&roster).await.unwrap().is_empty()).await;
-    let started = start_strictly::<OLD>(&cluster, "plans", None).await;
+    let started = start_replacing::<OLD>(&cluster, "plans", None).await;
     let refused = started.err().expect("the rollback has not renamed the kind").to_string();
     assert!(refused.contains("`leasehold entity rename new old`"), "{refused}");
     assert_eq!(cluster.sql("SELECT * FROM @assignment"), "new|more|2");
