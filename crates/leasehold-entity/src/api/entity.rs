@@ -113,8 +113,8 @@ pub trait Entity: Default + Serialize + DeserializeOwned + Send + 'static {
     const READS_UP_TO: u32 = Self::VERSION;
 
     /// The stored fields that this program drops on purpose. A field that the type lacks and that is not
-    /// listed [fails the turn](crate::Host::strict), also if [`upgrade`](Self::upgrade) ignores it. An unlisted
-    /// field that is empty, zero or `false` is preserved instead.
+    /// listed [fails the turn](crate::Host::strict), also if [`upgrade`](Self::upgrade) ignores it. An
+    /// unlisted field that is empty, zero or `false` is preserved instead.
     ///
     /// Each entry is a path, as shown in that error: the names in the JSON, joined by dots. `*` stands for
     /// any position in a list or key of a map, as in `lines.*.discount`. A path also covers everything nested

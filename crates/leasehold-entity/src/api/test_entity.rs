@@ -39,8 +39,8 @@ use std::{
 /// works with it.
 ///
 /// A turn (one run of a handler) works as in production: all values pass through JSON, the size limits apply,
-/// no field may be lost in a round trip, and a turn that fails changes nothing.
-/// But a turn has no time limit, and [`Turn::committed`](crate::Turn::committed) returns at once. To deliver a message from another entity,
+/// no field may be lost in a round trip, and a turn that fails changes nothing. But it has no time limit, and
+/// [`Turn::committed`](crate::Turn::committed) returns at once. To deliver a message from another entity,
 /// pass it to [`receive`](Self::receive).
 ///
 /// ```
