@@ -93,8 +93,8 @@ pub enum Reason {
     /// The lease is vacant: no replica serves that name, or its actor has failed and has not started again. The
     /// actor's error is left out, because callers often pass this text on to their own clients.
     #[error(
-        "no replica holds the lease; either its actor keeps failing, and `leasehold status` shows why, or no \
-         replica serves this name"
+        "no replica holds the lease; either its actor keeps failing, and `leasehold status` shows where, or \
+         no replica serves this name"
     )]
     NoLeader,
     /// The leader or its address could not be read from the store.

@@ -23,6 +23,7 @@ use crate::{
     },
     stop_plan::StopPlan,
     stopped::WorstOutcome,
+    stored_errors::StoredErrors,
     support::alarm::Alarm,
     term::WalkBudget,
 };
@@ -57,6 +58,7 @@ pub(crate) struct Shared {
     /// The time of day, for schedules. Leases never use it.
     pub(crate) wall_clock: Arc<dyn WallClock>,
     pub(crate) replica: ReplicaId,
+    pub(crate) stored_errors: StoredErrors,
     pub(crate) events: Events,
     pub(crate) meters: Meters,
     pub(crate) vitals: Arc<Vitals>,

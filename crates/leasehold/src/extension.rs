@@ -75,7 +75,8 @@ pub fn set_end_reason(term: &Term, by: &str, reason: &str) {
     }
 }
 
-/// Like [`Term::work_ended`] for work that has failed, with the error for the span and the store.
+/// Like [`Term::work_ended`] for work that has failed, with the error for the span and the store. It is
+/// stored as it is, so it must not quote the user's text.
 pub fn work_failed(term: &Term, error: &str) {
     term.work.fail(error);
 }

@@ -103,6 +103,7 @@ pub mod shards;
 pub mod shutdown;
 mod stop_plan;
 mod stopped;
+mod stored_errors;
 mod support;
 mod term;
 mod unfit;

@@ -23,7 +23,7 @@ use crate::{
 };
 use futures_util::{StreamExt, stream::FuturesUnordered};
 use leasehold_core::{
-    BoxFuture, FencedError, Mark, ResourceName,
+    BoxFuture, FencedError, Mark, ResourceName, TraceContext,
     resource::Resource,
     sync::{AbortOnDrop, lock, spawn_on},
 };
@@ -110,8 +110,9 @@ pub(crate) struct Monitor {
     has_answered: AtomicBool,
     /// Why this replica declines handoffs, even if it is fit.
     decline_reason: Mutex<Option<&'static str>>,
+    /// A copy of [`Verdict::unfit_reason`].
+    unfit_reason: Mutex<Option<String>>,
     failures: Mutex<Option<Failures>>,
-    check: Check,
 }
 
 /// The failures of our own steps since the last success, unless a probe has shown the fault too.
@@ -168,8 +169,8 @@ impl Monitors {
             other_sources: Mutex::default(),
             has_answered: AtomicBool::new(true),
             decline_reason: Mutex::default(),
+            unfit_reason: Mutex::default(),
             failures: Mutex::default(),
-            check: check.clone(),
         });
         register.call(check);
         let task = spawn_on(runtime, monitor.clone().run(verdict));
@@ -182,9 +183,9 @@ impl Monitors {
 }
 
 impl Monitor {
-    /// Returns why this resource makes the replica unfit.
+    /// Returns why this resource makes the replica unfit. This quotes the error, so do not store it.
     pub(crate) fn unfit_reason(&self) -> Option<String> {
-        self.check.borrow().as_ref().map(|unfit| unfit.why.to_string())
+        lock(&self.unfit_reason).clone()
     }
 
     pub(crate) fn on_answer(&self) {
@@ -238,6 +239,7 @@ impl Monitor {
         let mut unused_ticks = 0;
         while unused_ticks < FORGET_AFTER_TICKS {
             *lock(&self.decline_reason) = verdict.decline_reason();
+            lock(&self.unfit_reason).clone_from(&verdict.unfit_reason);
             tokio::select! {
                 biased;
                 Some(result) = probes.next() => match result {
@@ -281,6 +283,8 @@ struct Verdict {
     recovery_ticks: u32,
     /// The error of the last probe, if one has failed since the last answer.
     cause: Option<String>,
+    /// What `unfit` publishes, but with the text of the error.
+    unfit_reason: Option<String>,
 }
 
 impl Verdict {
@@ -290,7 +294,16 @@ impl Verdict {
         unfit: watch::Sender<Option<Unfit>>,
         telemetry: Arc<ResourceTelemetry>,
     ) -> Self {
-        Self { mark, subject, unfit, telemetry, silent_ticks: 0, recovery_ticks: 0, cause: None }
+        Self {
+            mark,
+            subject,
+            unfit,
+            telemetry,
+            silent_ticks: 0,
+            recovery_ticks: 0,
+            cause: None,
+            unfit_reason: None,
+        }
     }
 
     const fn decline_reason(&self) -> Option<&'static str> {
@@ -309,6 +322,7 @@ impl Verdict {
     fn on_answer(&mut self) {
         self.silent_ticks = 0;
         self.cause = None;
+        self.unfit_reason = None;
         if self.unfit.send_if_modified(|unfit| unfit.take().is_some()) {
             self.recovery_ticks = RECOVERY_TICKS;
             telemetry::resource_recovered(&self.mark);
@@ -332,21 +346,29 @@ impl Verdict {
         }
     }
 
-    fn publish_cause(&self) {
+    fn publish_cause(&mut self) {
         let cause = self.cause.as_deref().unwrap_or("it does not answer");
         let name = &self.mark.resource;
-        let (message, why) = match self.subject {
+        let (message, problem) = match self.subject {
             Subject::Resource | Subject::Source => (
                 "a resource cannot be reached; this replica leads only if no other can",
-                format!("it cannot reach the resource {name} ({cause})"),
+                format!("it cannot reach the resource {name}"),
             ),
             Subject::Handler => (
                 "a consumer's handler keeps failing; this replica leads only if no other can",
-                format!("its {name} keeps failing ({cause})"),
+                format!("its {name} keeps failing"),
             ),
         };
         telemetry::resource_failed(&self.mark, message, cause);
-        self.unfit.send_replace(Some(Unfit { why: why.into(), is_certain: true }));
+        self.unfit_reason = Some(format!("{problem} ({cause})"));
+
+        // The reason of a check goes to the store, in handoffs and rosters.
+        let stored_cause = match (&self.cause, &self.telemetry.stored_errors) {
+            (Some(error), Some(stored_errors)) => stored_errors.text(error, &TraceContext::NONE),
+            _ => cause.into(),
+        };
+        let why = format!("{problem} ({stored_cause})").into();
+        self.unfit.send_replace(Some(Unfit { why, is_certain: true }));
     }
 }
 

@@ -7,7 +7,8 @@ use tokio::sync::watch;
 /// Why a replica cannot do its work.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Unfit {
-    /// The cause and its remedy, as shown to operators.
+    /// The cause and its remedy, as shown to operators. It goes to the store, so it must not quote an error of
+    /// the user's code.
     pub why: Arc<str>,
     /// Ignored. An unfit replica declines to take over from a leader regardless of this value.
     pub is_certain: bool,

@@ -20,7 +20,8 @@ pub struct WorkFailure {
     /// How many terms in a row have failed, on any replicas. A term of release 0.1.11 or earlier starts the
     /// count again.
     pub in_a_row: u32,
-    /// The beginning of the last error. Any client of the store may have written it, so escape it for display.
+    /// Where to find the last error, or the beginning of its text. Any client of the store may have written
+    /// it, so escape it for display.
     pub error: Option<Arc<str>>,
 }
 

@@ -74,9 +74,9 @@ pub enum WorkEnd {
     Finished,
     /// The work returned an error, or panicked.
     ///
-    /// Up to 400 bytes of the error are stored with the lease until the next term that works has ended,
-    /// and `leasehold status` and the console show them. Everyone who can read the store can read that text.
-    /// Passwords in addresses are masked, but keep other secrets and personal data out of your errors.
+    /// Until the next term that works has ended, the lease keeps the number of failed terms in a row, the
+    /// replica and the trace, and `leasehold status` and the console show them. The text of the error is in
+    /// the log and the span. It is stored only if the node has `keep_errors`.
     Failed,
     /// The work was aborted: it did not stop in time, or its caller stopped waiting for it.
     Killed,

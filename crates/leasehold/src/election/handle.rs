@@ -327,7 +327,8 @@ impl Election {
     }
 
     /// Makes this candidate decline when a leader asks it to take over, until [`accept`](Self::accept) is
-    /// called. The candidate still campaigns for a vacant lease. `why` is a human-readable reason.
+    /// called. The candidate still campaigns for a vacant lease. `why` is a human-readable reason, which
+    /// reaches the leader through the store, so leave secrets out.
     pub fn decline(&self, why: &str) {
         let _ = self.actor.cast(ElectionMsg::Succession(SuccessionMsg::Unwilling(why.into())));
     }

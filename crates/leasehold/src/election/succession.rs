@@ -270,7 +270,9 @@ impl Succession {
     /// Does nothing if the worker did start.
     pub(super) fn on_not_started(&mut self, why: Arc<str>) {
         let Some(start_span) = self.start_span.take() else { return };
+        let trace = self.ctx.traces.of(&start_span);
         start_span.end("not-started", Some(&Failure::new("not-started", &why)));
+        let why = self.ctx.stored_errors.text(&why, &trace);
         let actions =
             self.machine.not_started(self.ctx.now(), format!("its worker did not start: {why}").into());
         self.perform(actions);

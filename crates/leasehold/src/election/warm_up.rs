@@ -52,6 +52,24 @@ impl fmt::Debug for WarmUp {
     }
 }
 
+/// Why a warm-up has no result.
+#[derive(Debug)]
+pub(crate) enum WarmUpError {
+    /// The user's code has returned this error, or has panicked.
+    Failed(Arc<str>),
+    /// The warm-up has reached this time limit.
+    TimedOut(Duration),
+}
+
+impl fmt::Display for WarmUpError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Failed(error) => f.write_str(error),
+            Self::TimedOut(limit) => write!(f, "the warm-up has taken too long: {limit:?}"),
+        }
+    }
+}
+
 /// The progress of a warm-up that a leader is waiting for.
 pub(crate) enum WarmUpProgress {
     Begun,

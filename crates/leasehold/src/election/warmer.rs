@@ -23,7 +23,7 @@
 //! source, they would slow down the one that the new holder waits for.
 
 use super::{
-    warm_up::{Observation, WarmUp, WarmUpObserver, WarmUpProgress},
+    warm_up::{Observation, WarmUp, WarmUpError, WarmUpObserver, WarmUpProgress},
     warm_up_pool::{UnreadyGuard, WarmUpPool},
     warmth_query,
 };
@@ -82,7 +82,7 @@ pub(crate) enum WarmerMsg {
     /// The pool allows the queued warm-up to start.
     Permit(OwnedSemaphorePermit),
     /// A warm-up has returned, panicked or timed out.
-    Ended { run_id: u64, result: Box<Result<WarmUpOutput, Arc<str>>> },
+    Ended { run_id: u64, result: Box<Result<WarmUpOutput, WarmUpError>> },
     /// The worker of the current term has begun to wait for the warm-up.
     WorkerWaits,
     /// The replica is new, and is not ready before this election has warmed up, if its mode asks for that.
@@ -137,6 +137,7 @@ struct Proposal {
 /// The result of a warm-up that a leader is waiting for.
 pub(super) struct ProposalOutcome {
     pub(super) handoff: HandoffId,
+    /// The error is the reason that goes to the leader, through the store.
     pub(super) result: Result<(), Arc<str>>,
 }
 
@@ -427,9 +428,10 @@ impl Warmer {
         let warm_up = self.warm_up.clone().run();
         let limit = self.time_limit();
         let work = async move {
-            let result = timeout(limit, warm_up).await;
-            let result =
-                result.unwrap_or_else(|_| Err(format!("the warm-up has taken too long: {limit:?}").into()));
+            let result = match timeout(limit, warm_up).await {
+                Ok(result) => result.map_err(WarmUpError::Failed),
+                Err(_) => Err(WarmUpError::TimedOut(limit)),
+            };
             mailbox.call(WarmerMsg::Ended { run_id, result: Box::new(result) });
         };
 
@@ -447,7 +449,7 @@ impl Warmer {
     }
 
     /// Finishes the running warm-up, if there is one. Returns its outcome if a leader is waiting for it.
-    fn on_ended(&mut self, result: Result<WarmUpOutput, Arc<str>>) -> Option<ProposalOutcome> {
+    fn on_ended(&mut self, result: Result<WarmUpOutput, WarmUpError>) -> Option<ProposalOutcome> {
         let run = match std::mem::replace(&mut self.state, State::Cold) {
             State::Running(run) => run,
             state => {
@@ -463,10 +465,18 @@ impl Warmer {
                 let handoff = self.end_proposal(WarmUpProgress::Succeeded)?;
                 Some(ProposalOutcome { handoff, result: Ok(()) })
             }
-            Err(why) => {
+            Err(error) => {
+                let why = error.to_string();
+                let reason = match error {
+                    WarmUpError::Failed(error) => {
+                        let stored = self.ctx.stored_errors.text(&error, &self.ctx.traces.of(&run.span));
+                        format!("its warm-up has failed: {stored}")
+                    }
+                    WarmUpError::TimedOut(_) => why.clone(),
+                };
                 self.on_failure(*run, &why);
                 let handoff = self.end_proposal(WarmUpProgress::failed(&why))?;
-                Some(ProposalOutcome { handoff, result: Err(why) })
+                Some(ProposalOutcome { handoff, result: Err(reason.into()) })
             }
         }
     }
@@ -488,7 +498,7 @@ impl Warmer {
 
     /// Records the failure, and doubles the timeout if the warm-up has reached it. A worker that waits
     /// starts cold. After a timeout, its term's queries go on.
-    fn on_failure(&mut self, run: Run, why: &Arc<str>) {
+    fn on_failure(&mut self, run: Run, why: &str) {
         run.span.end("unfit", Some(&Failure::new("unfit", why)));
         if let Some(pool) = &self.pool {
             pool.on_warm_up_failed(&self.name);
@@ -500,19 +510,22 @@ impl Warmer {
         } else {
             self.queries = None;
         }
-        // Log the failure only outside of a handoff, which reports it by itself.
-        if self.proposal.is_none() {
-            let error = masked(why);
-            let error = &*error;
-            log_or_count!(
-                warn,
-                target: "leasehold::election",
-                self.ctx.store.incidents(),
-                &self.name,
-                cause: error,
-                "the warm-up of a standby has failed; until one succeeds, this replica starts cold",
-                error
-            );
+        self.log_failure(&masked(why));
+    }
+
+    /// Logs the error of a warm-up, which the leader does not learn. A group logs those of its handoffs.
+    fn log_failure(&self, error: &str) {
+        let incidents = self.ctx.store.incidents();
+        match &self.proposal {
+            None => log_or_count!(
+                warn, target: "leasehold::election", incidents, &self.name, cause: error,
+                "the warm-up of a standby has failed; until one succeeds, this replica starts cold", error
+            ),
+            Some(Proposal { observation: None, .. }) => log_or_count!(
+                warn, target: "leasehold::election", incidents, &self.name, cause: error,
+                "the warm-up for a handoff has failed, so this replica declines", error
+            ),
+            Some(_) => {}
         }
     }
 

@@ -20,6 +20,7 @@ use crate::{
         vitals::Vitals,
     },
     stopped::WorstOutcome,
+    stored_errors::StoredErrors,
     term::WalkBudget,
 };
 use leasehold_core::{
@@ -59,6 +60,7 @@ pub struct NodeBuilder {
     meters: Vec<Box<Meter>>,
     propagator: Option<Arc<dyn Propagator>>,
     supervisor: Option<ActorCell>,
+    keeps_errors: bool,
 }
 
 impl NodeBuilder {
@@ -73,6 +75,7 @@ impl NodeBuilder {
             meters: Vec::new(),
             propagator: None,
             supervisor: None,
+            keeps_errors: false,
         }
     }
 
@@ -155,6 +158,22 @@ impl NodeBuilder {
         self
     }
 
+    /// Sets whether the texts of your errors and panics are written to the store, so that `leasehold status`,
+    /// `leasehold schedule history` and the console show them. Default: they are only in this replica's log
+    /// and spans, and the store names the replica and, if there is one, the trace.
+    ///
+    /// This covers the errors of workers, scheduled jobs, warm-ups, resources and a consumer's handler. Up to
+    /// 400 bytes of each are stored. Passwords in addresses are masked, but no other secret is, and everyone
+    /// who can read the store can read the text.
+    ///
+    /// A text that you pass in order to publish it is always stored: the reason of a handoff or of a pause,
+    /// that of [`Election::decline`](crate::Election::decline), and a job's
+    /// [output](crate::schedule::Run::keep_output).
+    pub const fn keep_errors(mut self, keeps_errors: bool) -> Self {
+        self.keeps_errors = keeps_errors;
+        self
+    }
+
     /// Makes the node a child of your own actor. The actor gets a supervision event when the node ends, for
     /// any reason. By default, ractor then ends the supervisor too.
     ///
@@ -232,12 +251,15 @@ impl NodeBuilder {
         let root = root_guard.into_actor();
         let wake_holds = notify_on_end(root.get_cell(), &internal_runtime);
 
-        let resource_telemetry = ResourceTelemetry::new(traces.clone(), replica.clone(), meters.clone());
+        let stored_errors = StoredErrors { replica: replica.clone(), keeps_text: self.keeps_errors };
+        let resource_telemetry =
+            ResourceTelemetry::new(traces.clone(), stored_errors.clone(), meters.clone());
         let ctx = Context::new(Shared {
             store,
             clock,
             wall_clock: self.wall_clock,
             replica,
+            stored_errors,
             events,
             meters,
             vitals,

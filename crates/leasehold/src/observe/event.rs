@@ -164,7 +164,7 @@ pub enum WorkerOutcome {
     /// The worker returned, or stopped itself.
     Finished,
     /// The worker returned an error, or panicked. Contains the message of the panic, or those of the error and
-    /// its sources. The beginning of this text is [stored with the lease](WorkEnd::Failed).
+    /// its sources. By default, this text is [not stored with the lease](WorkEnd::Failed).
     Failed(Arc<str>),
     /// The worker could not be started. Contains the reason.
     NotStarted(Arc<str>),

@@ -6,6 +6,7 @@ use super::{
     spans::Traces,
     telemetry,
 };
+use crate::stored_errors::StoredErrors;
 use leasehold_core::{FencedError, Mark, ReplicaId, causes, sync::lock};
 use std::{collections::BTreeMap, sync::Mutex, time::Duration};
 use tokio::time::Instant;
@@ -21,13 +22,16 @@ pub(crate) struct ResourceTelemetry {
     pub(crate) traces: Traces,
     /// `None` under a session lock, which has no node.
     meters: Option<(ReplicaId, Meters)>,
+    /// `None` under a session lock, which has no store.
+    pub(crate) stored_errors: Option<StoredErrors>,
     /// When each recent warning was logged.
     logged_at: Mutex<BTreeMap<String, Instant>>,
 }
 
 impl ResourceTelemetry {
-    pub(crate) fn new(traces: Traces, replica: ReplicaId, meters: Meters) -> Self {
-        Self { traces, meters: Some((replica, meters)), logged_at: Mutex::default() }
+    pub(crate) fn new(traces: Traces, stored_errors: StoredErrors, meters: Meters) -> Self {
+        let meters = Some((stored_errors.replica.clone(), meters));
+        Self { traces, meters, stored_errors: Some(stored_errors), logged_at: Mutex::default() }
     }
 
     pub(crate) fn record(&self, measurement: &Measurement<'_>) {

@@ -41,6 +41,7 @@ mod sharing;
 mod shutdown;
 pub(crate) mod stage;
 mod stop_results;
+mod stored_errors;
 pub(crate) mod threads;
 mod tree;
 mod unknown;

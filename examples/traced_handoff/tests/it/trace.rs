@@ -74,13 +74,15 @@ async fn a_handoff_is_one_trace_over_two_processes_and_a_takeover_links_to_the_t
 }
 
 #[tokio::test]
-async fn a_failed_warm_up_is_an_error_with_its_message_in_both_processes() {
+async fn a_failed_warm_up_is_an_error_in_both_processes_with_its_message_in_the_successor() {
     let stage = Stage::with(&["--fail"]).await;
     let is_unfit = |span: &Value| tag(span, "error.type") == Some("unfit");
     let mut traces = stage.seen.data.iter().cloned().map(Trace);
     let failed = traces.find(|trace| trace.spans().iter().any(is_unfit)).unwrap();
-    for name in ["handoff", "handoff.warm_up"] {
+    for (name, text) in
+        [("handoff", "its warm-up has failed"), ("handoff.warm_up", "the price list is missing")]
+    {
         let message = tag(failed.find("operationName", name), "otel.status_description");
-        assert!(message.unwrap().ends_with("the price list is missing"), "{}", failed.0);
+        assert!(message.unwrap().contains(text), "{}", failed.0);
     }
 }

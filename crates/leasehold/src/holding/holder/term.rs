@@ -722,16 +722,12 @@ impl HeldTerm {
         let outcome = self.worker.outcome.get_or_insert(WorkerOutcome::Killed).clone();
         let work = if outcome == WorkerOutcome::Finished { self.term.work.end() } else { outcome.end() };
         let unused = self.term.claim.is_passed_on() || !self.term.work.has_begun();
-        let failure = match &outcome {
-            WorkerOutcome::Failed(error) | WorkerOutcome::NotStarted(error) => Some(WorkFailure::new(error)),
-            WorkerOutcome::Finished | WorkerOutcome::Killed => self.term.work.error().map(WorkFailure::new),
-        };
 
         if let Some(why) = self.worker.start_failure(&self.term) {
             self.observers.owner.call(TermEvent::NotStarted(why));
         }
         self.trace_term_end();
-        self.emit(Happening::WorkerEnded { outcome });
+        self.emit(Happening::WorkerEnded { outcome: outcome.clone() });
         self.term.claim.grant.end(cause);
 
         // The release belongs to the trace of the stop if there is one, and otherwise to that of the
@@ -740,6 +736,12 @@ impl HeldTerm {
             self.term.claim.acquired_in.clone()
         } else {
             self.stop_trace.clone()
+        };
+        let failure = match &outcome {
+            WorkerOutcome::Failed(error) | WorkerOutcome::NotStarted(error) => {
+                Some(WorkFailure::new(&self.ctx.stored_errors.text(error, &trace)))
+            }
+            WorkerOutcome::Finished | WorkerOutcome::Killed => self.term.work.error().map(WorkFailure::new),
         };
 
         let mut note = self.worker.take_note(&self.term);

@@ -25,7 +25,7 @@ async fn a_cold_start_is_one_warning_with_its_cause() {
         // It is chosen cold, and catches up while the old worker finishes.
         (Some(4 * SECOND), None),
         (Some(HANGS), Some("c was not ready after half of the time to stop")),
-        (None, Some("c has declined: no cache")),
+        (None, Some("c has declined: its warm-up has failed: see the log of replica c")),
     ] {
         let (lines, _guard) = Lines::capture();
         let stage = Stage::new();
@@ -104,7 +104,8 @@ async fn a_cold_start_names_three_candidates_at_most() {
         all.push(join(&stage.node(id).await, None, MS).await);
     }
     assert_eq!(all.remove(0).stop(20 * SECOND).await, Stopped::Clean);
-    assert_cause(&lines, r#""b has declined: no cache; c has declined: no cache; d has declined: no cache""#);
+    let refusal = |id| format!("{id} has declined: its warm-up has failed: see the log of replica {id}");
+    assert_cause(&lines, &format!("{:?}", ["b", "c", "d"].map(refusal).join("; ")));
 }
 
 #[tokio::test(start_paused = true)]

@@ -1,4 +1,4 @@
-//! The first cause of a failure reaches the outcome and the store, whatever fails after it.
+//! The first cause of a failure reaches the outcome, whatever fails after it.
 
 use crate::actors::stage::{SECOND, Stage, leads, rests};
 use leasehold::{BoxError, Term, Tree, observe::WorkerOutcome};
@@ -109,15 +109,13 @@ fn assert_child_is_first(parent: Parent, text: &str) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_root_that_fails_after_its_child_reports_and_stores_the_error_of_the_child_first() {
+async fn a_root_that_fails_after_its_child_reports_the_error_of_the_child_first() {
     for parent in PARENTS {
         let node = Stage::new().node("a").await;
         let election = node.election("l").lead_tree(move |_| Tree::new(parent, ())).await.unwrap();
         leads(&election).await;
         let Some(WorkerOutcome::Failed(why)) = rests(&election).await else { panic!("{parent:?}") };
         assert_child_is_first(parent, &why);
-        let record = node.store().inspect(&"l".try_into().unwrap()).await.unwrap();
-        assert_eq!(record.predecessor.failure().unwrap().error, Some(why));
     }
 }
 
