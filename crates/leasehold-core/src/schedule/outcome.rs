@@ -12,7 +12,8 @@ use std::sync::Arc;
 pub enum SlotOutcome {
     /// The job succeeded.
     Done,
-    /// The job returned an error, panicked or took too long. Contains the message.
+    /// The job returned an error, panicked or took too long. Contains the message. In a ledger, a reference to
+    /// the replica's log stands in for the job's own text, unless the node has `keep_errors`.
     Failed(Arc<str>),
     /// The job's process ended, or lost the lease, before the job had finished.
     Crashed,

@@ -6,6 +6,7 @@
 
 use super::{
     Occasion, Run,
+    job::JobOutcome,
     run::Output,
     settings::{LONGEST_SLEEP, Settings},
     versions,
@@ -154,6 +155,8 @@ fn claim_next_slot(
 /// How one run of a job has ended.
 pub(super) struct JobEnd {
     pub(super) outcome: SlotOutcome,
+    /// The outcome for the ledger, which by default lacks the text of the job's error.
+    pub(super) stored_outcome: SlotOutcome,
     /// The text that the job passed to [`Run::keep_output`].
     pub(super) output: String,
     /// Whether the run has failed because it found a mark that no earlier run explains.
@@ -236,6 +239,7 @@ pub(super) async fn run_job(
     // Attempt 1 need not be the first run, because interrupted attempts and manual runs are not counted.
     let is_first_run = attempt == 1 && occasion != Occasion::Backfill && !ledger.may_have_run(slot);
     let is_marked_already = || is_first_run && run.found_mark.load(Relaxed);
+    let mut stored_error = None;
     let job = async {
         let outcome = settings.job.run(run.clone()).await;
         if is_marked_already() {
@@ -247,10 +251,23 @@ pub(super) async fn run_job(
                 "the slot was marked already, so this run has changed nothing"
             );
         }
-        outcome
+        match outcome {
+            JobOutcome::Own(outcome) => outcome,
+            JobOutcome::UserError(error) => {
+                let trace = settings.ctx.traces.of(&tracing::Span::current());
+                stored_error = Some(settings.ctx.stored_errors.text(&error, &trace));
+                SlotOutcome::Failed(error)
+            }
+        }
     };
     let outcome = settings.ctx.traces.slot_run(run.span_fields(), job).await;
-    JobEnd { outcome, output: run.output.replace(String::new()), is_marked_already: is_marked_already() }
+    let stored_outcome = stored_error.map_or_else(|| outcome.clone(), SlotOutcome::Failed);
+    JobEnd {
+        outcome,
+        stored_outcome,
+        output: run.output.replace(String::new()),
+        is_marked_already: is_marked_already(),
+    }
 }
 
 /// Marks an error as having an unknown outcome: the job has already run, so the caller must not assume that
@@ -283,9 +300,13 @@ pub(super) async fn run_claimed(
 
     let finish = |ledger: &mut Ledger, _| {
         let author = Settings::author(lane, term, settings.now_behind(lag));
-        let reports = job_end.record(ledger, begun.slot, |ledger| {
-            ledger.finish_with(&author, job_end.outcome.clone(), settings.retry_pause)
+        let mut reports = job_end.record(ledger, begun.slot, |ledger| {
+            ledger.finish_with(&author, job_end.stored_outcome.clone(), settings.retry_pause)
         });
+        // The first report is that of this run. Reports stay in this process, so they have the job's error.
+        if let Some(report) = reports.first_mut() {
+            report.outcome = job_end.outcome.clone();
+        }
         ledger.keep_output(&author, begun.slot, &job_end.output);
         ((), reports)
     };

@@ -161,8 +161,9 @@ async fn run_and_record(
 
     let author = Settings::author(FIRST_LANE, term, settings.now());
     let finish = |ledger: &mut Ledger, _| {
-        job_end
-            .record(ledger, begun.slot, |ledger| ledger.finish_by_hand(&author, begun.slot, outcome.clone()));
+        job_end.record(ledger, begun.slot, |ledger| {
+            ledger.finish_by_hand(&author, begun.slot, job_end.stored_outcome.clone())
+        });
         ledger.keep_output(&author, begun.slot, &job_end.output);
         if is_backfill && is_done {
             // The slot has succeeded now, so cancel any pending retry of it.

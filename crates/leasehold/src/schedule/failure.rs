@@ -56,10 +56,15 @@ impl Failure {
         // The job's output is stored with the attempt, which its fencing token identifies.
         let failed_attempt =
             ledger.failed_attempts(last_run).into_iter().find(|attempt| attempt.run.fence == last_run.fence);
-        Some(match failed_attempt {
-            Some(attempt) => Self::GivenUp { run: attempt.run, output: attempt.output },
-            None => Self::GivenUp { run: last_run.clone(), output: None },
-        })
+        let (mut run, output) = match failed_attempt {
+            Some(attempt) => (attempt.run, attempt.output),
+            None => (last_run.clone(), None),
+        };
+        // The report has the text of the job's error, which the ledger lacks.
+        if run == *last_run {
+            run.outcome = report.outcome.clone();
+        }
+        Some(Self::GivenUp { run, output })
     }
 }
 

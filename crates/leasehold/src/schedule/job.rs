@@ -23,6 +23,14 @@ use std::{
 
 type JobFuture = Pin<Box<dyn Future<Output = Result<(), BoxError>> + Send>>;
 
+/// How a run has ended, and who has worded that.
+pub(super) enum JobOutcome {
+    /// An outcome in leasehold's words, which the ledger keeps as it is.
+    Own(SlotOutcome),
+    /// The text of the job's error or panic.
+    UserError(Arc<str>),
+}
+
 /// The job of a schedule, and its time limits. Clones share the same job.
 #[derive(Clone)]
 pub(super) struct Job {
@@ -51,10 +59,10 @@ impl Job {
 
     /// Runs the job once. A panic or a timeout counts as a failure. An unsuccessful run still leaves the
     /// latest note for the next term.
-    pub(super) async fn run(&self, run: Run) -> SlotOutcome {
+    pub(super) async fn run(&self, run: Run) -> JobOutcome {
         let term = run.term.clone();
         let outcome = self.call(run).await;
-        if outcome == SlotOutcome::Done {
+        if matches!(outcome, JobOutcome::Own(SlotOutcome::Done)) {
             return outcome;
         }
 
@@ -70,7 +78,7 @@ impl Job {
 
     /// Calls the job with its timeout, and converts the result into an outcome. Unless the job succeeds, also
     /// records in the term that its work was killed or has failed. If the lease is lost, the job is not called.
-    async fn call(&self, run: Run) -> SlotOutcome {
+    async fn call(&self, run: Run) -> JobOutcome {
         let term = run.term.clone();
         let work = self.work.clone();
         let current = CurrentRun { lease: term.name().clone(), fence: term.fence() };
@@ -79,7 +87,7 @@ impl Job {
         // The process may have been paused while it claimed the slot, and another replica may run it by now.
         if term.check().is_err() {
             term.pass_on();
-            return SlotOutcome::Interrupted;
+            return JobOutcome::Own(SlotOutcome::Interrupted);
         }
         let result = match self.at_most_for {
             Some(limit) => match tokio::time::timeout(limit, future).await {
@@ -105,21 +113,25 @@ impl Job {
             term.work_ended(WorkEnd::Failed);
         }
         match result {
-            Ok(Ok(())) => SlotOutcome::Done,
+            Ok(Ok(())) => JobOutcome::Own(SlotOutcome::Done),
             Ok(Err(error)) => classify_error(&term, &*error),
-            Err(panic) => SlotOutcome::Failed(panic_text("the job", &*panic)),
+            Err(panic) => JobOutcome::UserError(panic_text("the job", &*panic)),
         }
     }
 }
 
 /// Classifies a job's error. A job that was asked to stop reports unfinished work as an error, so that counts
 /// as an interruption rather than a failure.
-fn classify_error(term: &Term, error: &(dyn std::error::Error + Send + Sync)) -> SlotOutcome {
-    if term.is_quiescing() { SlotOutcome::Interrupted } else { failed_outcome(&error.to_string()) }
+fn classify_error(term: &Term, error: &(dyn std::error::Error + Send + Sync)) -> JobOutcome {
+    if term.is_quiescing() {
+        JobOutcome::Own(SlotOutcome::Interrupted)
+    } else {
+        JobOutcome::UserError(error.to_string().into())
+    }
 }
 
-fn failed_outcome(reason: &str) -> SlotOutcome {
-    SlotOutcome::Failed(reason.into())
+fn failed_outcome(reason: &str) -> JobOutcome {
+    JobOutcome::Own(SlotOutcome::Failed(reason.into()))
 }
 
 impl fmt::Debug for Job {

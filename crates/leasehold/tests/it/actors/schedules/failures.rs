@@ -69,8 +69,10 @@ async fn each_failed_attempt_keeps_its_replica_even_if_that_crashed() {
             failed.output.as_deref(),
         )
     });
-    let expected =
-        [(2, SlotOutcome::Failed("no".into()), "b", Some("output 2")), (1, SlotOutcome::Crashed, "a", None)];
+    let expected = [
+        (2, SlotOutcome::Failed("see the log of replica b".into()), "b", Some("output 2")),
+        (1, SlotOutcome::Crashed, "a", None),
+    ];
     assert_eq!(Vec::from_iter(attempts), expected);
     let past = schedule.past().await.unwrap();
     assert_eq!((past.len(), &past[0].outcome, past[0].attempts), (1, &SlotOutcome::Done, 3));
