@@ -520,14 +520,20 @@ impl Group {
     /// Records the progress of a warm-up as evidence of this replica's health, and logs a failure.
     fn on_warm_up(&mut self, name: &LeaseName, mut progress: WarmUpProgress, now: Instant) {
         let mut failure = None;
+        if let WarmUpProgress::Failed(error) = &mut progress {
+            // The evidence may be published as the cause of a quarantine.
+            let stored = self.settings.node.context().stored_errors.text(error, &crate::TraceContext::NONE);
+            failure = Some(std::mem::replace(error, stored));
+        }
         if self.view.is_further_successor(name) && progress.error().is_some() {
             // The shard has failed on its standby too, so it is no evidence against this replica.
-            failure = std::mem::replace(&mut progress, WarmUpProgress::Cancelled).error().cloned();
+            failure = failure.or_else(|| progress.error().cloned());
+            progress = WarmUpProgress::Cancelled;
             // The holder goes on to the next member. The invitation would override a later pause of the shard.
             self.invitations.remove(name);
         }
-        let failure = self.member_health.on_warm_up(name, progress, now).or(failure);
-        if let Some(error) = failure.as_deref() {
+        let evidence = self.member_health.on_warm_up(name, progress, now);
+        if let Some(error) = failure.or(evidence).as_deref() {
             let incidents = self.settings.node.store_handle().incidents();
             log_or_count!(
                 warn, target: module_path!(), incidents, name, cause: error,
