@@ -297,7 +297,7 @@ tests:
           - exp_labels: { severity: warning, job: notify, lease: poisoned }
             exp_annotations:
               summary: "A worker of poisoned keeps failing"
-              description: "For 10 minutes, workers of poisoned have failed again and again. `leasehold status` shows the last error."
+              description: "For 10 minutes, workers of poisoned have failed again and again. `leasehold status` shows where to find the last error."
               runbook_url: docs/runbook.md#leaseholdworkerkeepsfailing
       - { alertname: LeaseholdWorkerKeepsFailing, eval_time: 27m, exp_alerts: [] }
 

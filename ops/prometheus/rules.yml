@@ -99,7 +99,7 @@ groups:
           severity: warning
         annotations:
           summary: "A worker of {{ $labels.lease }} keeps failing"
-          description: "For 10 minutes, workers of {{ $labels.lease }} have failed again and again. `leasehold status` shows the last error."
+          description: "For 10 minutes, workers of {{ $labels.lease }} have failed again and again. `leasehold status` shows where to find the last error."
           runbook_url: docs/runbook.md#leaseholdworkerkeepsfailing
 
       - alert: LeaseholdFeedStalled

@@ -160,6 +160,8 @@ impl Session {
         let result = exporters
             .observe(Node::builder(self.store.clone()))
             .replica(self.replica.clone())
+            // This program words all errors of its workers and jobs itself, and quotes no output of a command.
+            .keep_errors(true)
             .observe(move |event| events.observe(event))
             .measure(move |measurement| {
                 if let Measurement::Acquire { outcome: "granted" | "held", took, .. }

@@ -100,7 +100,8 @@ fn a_failing_shard_shows_its_error_as_text_while_it_is_vacant_and_in_its_next_te
     let error = format!("{HOSTILE} \u{202e}\x1b[2J");
     let cause = error.clone();
     block_on(async {
-        let node = leasehold::Node::connect(&store.url()).await.unwrap();
+        let node = leasehold::Node::builder(leasehold::connect(&store.url()).await.unwrap());
+        let node = node.keep_errors(true).start().await.unwrap();
         let (started_tx, mut started_rx) = tokio::sync::mpsc::unbounded_channel();
         let work = move |shard: u32, term: leasehold::Term| {
             let (started_tx, cause) = (started_tx.clone(), cause.clone());
