@@ -117,10 +117,10 @@ const SHARDS: u32 = 8;
 
 async fn serve(replica: Replica) -> Result<Shop, BoxError> {
     let group = |name| replica.node.shards(name, SHARDS).crash_witness(true);
-    let host = replica.storage.host::<Product>(()).strict(true);
+    let host = replica.storage.host::<Product>(());
     let products = replica.serve_entities(group("product"), host).await?;
     let name = replica.node.replica().to_string();
-    let host = replica.storage.host::<Cart>(name).strict(true);
+    let host = replica.storage.host::<Cart>(name);
     let carts = replica.serve_entities(group("cart"), host).await?;
     Ok((carts, products))
 }

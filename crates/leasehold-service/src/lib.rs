@@ -90,9 +90,9 @@ pub use peer::Peer;
 pub use protocol::Service;
 pub use protocol::{Protocol, ServiceMessage};
 pub use proxy::{Credit, Event, Partitioned, Proxy, Sharded, Subscription};
-#[doc(hidden)]
-pub use replica::variable;
 pub use replica::{Replica, Stopping};
+#[doc(hidden)]
+pub use replica::{is_started_by_cargo, variable};
 pub use reply::Reply;
 pub use server::Publisher;
 pub use transport::Transport;

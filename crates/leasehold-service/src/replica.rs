@@ -24,7 +24,7 @@ use std::{
 };
 use tokio::{sync::oneshot, time::timeout};
 
-pub use environment::variable;
+pub use environment::{is_started_by_cargo, variable};
 
 /// The default shutdown timeout. It is within the 30 s that Kubernetes gives a pod by default.
 const STOP_WITHIN: Duration = Duration::from_secs(20);
@@ -97,8 +97,11 @@ impl Replica {
     /// Starts a replica that is configured by the `LEASEHOLD_*` environment variables.
     ///
     /// [`docs/guide/running.md`](https://docs.rs/crate/leasehold-service/latest/source/docs/guide/running.md)
-    /// lists the variables. If none is set, the leases are in the SQLite file `leases.db`, and the network
-    /// listens on loopback. Once this returns, SIGTERM and SIGINT no longer terminate the process. Instead,
+    /// lists the variables. `LEASEHOLD_STORE` is required, except under `cargo run` and `cargo test`, where
+    /// the leases are by default in the SQLite file `leases.db`. Cargo is recognized by the variable
+    /// `CARGO_MANIFEST_DIR`. By default, the network listens on loopback.
+    ///
+    /// Once this returns, SIGTERM and SIGINT no longer terminate the process. Instead,
     /// [`run`](Self::run) handles them, even if they arrive before it is called.
     ///
     /// # Examples
@@ -130,8 +133,8 @@ impl Replica {
     /// are the latest lines below the level of a warning, and lines of any level while the reader is behind.
     ///
     /// # Errors
-    /// If a variable is empty or invalid, or needs another variable that is not set; if the store cannot be
-    /// opened; or if the network cannot start.
+    /// If `LEASEHOLD_STORE` is not set outside of cargo; if a variable is empty or invalid, or needs another
+    /// variable that is not set; if the store cannot be opened; or if the network cannot start.
     pub async fn from_env(service: &str) -> Result<Self, BoxError> {
         let (replica, ()) = Self::from_env_with(service, async { Ok(()) }).await?;
         Ok(replica)
@@ -239,7 +242,7 @@ impl Replica {
         }
         #[cfg(feature = "telemetry")]
         let node_builder = telemetry.observe(node_builder);
-        let node = node_builder.start().await?;
+        let node = node_builder.keep_errors(environment.keeps_errors).start().await?;
 
         let mut network_builder = Network::builder(&node, environment.transport).listen(environment.listen);
         if let Some(address) = environment.advertise {

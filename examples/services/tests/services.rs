@@ -116,6 +116,8 @@ async fn extended_this_version_and_0_1_4_call_each_other() {
 
 const FILES: &str =
     "LEASEHOLD_STORE=sqlite:leases.db?busy_timeout=30s LEASEHOLD_DATABASE=sqlite:carts.db?busy_timeout=30s";
+/// What `cargo run` and `cargo test` set.
+const UNDER_CARGO: &str = "CARGO_MANIFEST_DIR=.";
 const TLS: &str = "LEASEHOLD_TLS_CA=ca LEASEHOLD_TLS_CERT=cert LEASEHOLD_TLS_KEY=key";
 
 /// `variables` has the form `A=1 B=2`.
@@ -226,20 +228,35 @@ fn variables_that_cannot_work_are_named_before_anything_is_opened() {
         (&format!("{TLS} LEASEHOLD_INSECURE_PLAINTEXT=true"), "contradicts"),
         ("LEASEHOLD_INSECURE_PLAINTEXT=no", "must be true or false"),
         ("LEASEHOLD_RENEWAL_THREAD=1", "LEASEHOLD_RENEWAL_THREAD must be true or false"),
+        ("LEASEHOLD_KEEP_ERRORS=1", "LEASEHOLD_KEEP_ERRORS must be true or false"),
         ("LEASEHOLD_STOP_WITHIN=20", "must be a duration"),
         ("LEASEHOLD_STOP_DELAY=2h", "LEASEHOLD_STOP_DELAY must be a duration"),
     ] {
-        let mut carts = spawn_carts(dir.path(), variables);
+        let mut carts = spawn_carts(dir.path(), &format!("{UNDER_CARGO} {variables}"));
         assert!(!carts.blocking_exit(PATIENCE).success());
         assert!(carts.stderr().text().contains(error), "{variables}: {}", carts.report());
     }
     assert_eq!(fs::read_dir(&dir).unwrap().count(), 0);
 }
 
-#[tokio::test]
-async fn a_replica_without_a_store_warns_of_its_default() {
+#[test]
+fn outside_of_cargo_a_replica_without_a_store_does_not_start() {
     let dir = tempfile::tempdir().unwrap();
-    let mut carts = spawn_carts(dir.path(), "LEASEHOLD_STOER=memory: OTEL_SDK_DISABLED=true");
+    for (program, remedy) in [
+        (env!("CARGO_BIN_EXE_counter"), "LEASEHOLD_STORE=sqlite:leases.db"),
+        (env!("CARGO_BIN_EXE_carts"), "LEASEHOLD_STORE=sqlite:leases.db LEASEHOLD_DATABASE=sqlite:carts.db"),
+    ] {
+        let mut replica = Process::spawn(Command::new(program).env_clear().current_dir(&dir)).unwrap();
+        assert!(!replica.blocking_exit(PATIENCE).success());
+        assert!(replica.stderr().text().contains(remedy), "{}", replica.report());
+    }
+    assert_eq!(fs::read_dir(&dir).unwrap().count(), 0);
+}
+
+#[tokio::test]
+async fn under_cargo_a_replica_without_a_store_warns_of_its_default() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut carts = spawn_carts(dir.path(), &format!("{UNDER_CARGO} OTEL_SDK_DISABLED=true"));
     let warning = carts.error_line("LEASEHOLD_STORE is not set", PATIENCE).await;
     assert!(warning.contains("sqlite:leases.db"), "{warning}");
 }

@@ -3,7 +3,7 @@
 
 use crate::{Entities, Entity, Host, ServeError, Storage};
 use leasehold::{BoxError, Node, shards::ShardsBuilder};
-use leasehold_service::{self as service, Network, variable};
+use leasehold_service::{self as service, Network, is_started_by_cargo, variable};
 use std::ops::{Deref, DerefMut};
 
 /// One process of a service with entities. It dereferences to the [`Replica` of a service](service::Replica),
@@ -19,13 +19,13 @@ pub struct Replica {
 
 impl Replica {
     /// Starts a replica from environment variables like [`service::Replica::from_env`], and
-    /// [connects](Storage::connect) to `LEASEHOLD_DATABASE`. The default is a SQLite file that is named after
-    /// `service`, such as `shop.db`.
+    /// [connects](Storage::connect) to `LEASEHOLD_DATABASE`. Only under `cargo run` and `cargo test` is there
+    /// a default: a SQLite file that is named after `service`, such as `shop.db`.
     ///
     /// # Errors
     /// * Any error of [`service::Replica::from_env`].
     /// * The database cannot be used.
-    /// * Only one of `LEASEHOLD_STORE` and `LEASEHOLD_DATABASE` is set.
+    /// * Only one of `LEASEHOLD_STORE` and `LEASEHOLD_DATABASE` is set, or neither is outside of cargo.
     pub async fn from_env(service: &str) -> Result<Self, BoxError> {
         let database = database_address(service)?;
         let open = async { Ok(Storage::connect(&database).await?) };
@@ -101,13 +101,19 @@ impl Replica {
     }
 }
 
-/// Reads the database's address from the environment, or defaults to a SQLite file named after `service`.
-/// Fails if only one of the store and the database is configured.
+/// Reads the database's address from the environment, or under cargo defaults to a SQLite file named after
+/// `service`. Fails if only one of the store and the database is configured.
 fn database_address(service: &str) -> Result<String, BoxError> {
     match (variable("LEASEHOLD_STORE")?, variable("LEASEHOLD_DATABASE")?) {
-        (None, None) => Ok(format!("sqlite:{service}.db")),
+        (None, None) if is_started_by_cargo() => Ok(format!("sqlite:{service}.db")),
+        (None, None) => Err(format!(
+            "LEASEHOLD_STORE and LEASEHOLD_DATABASE are not set: set them to URLs that all replicas share, or \
+             each would have entities of its own. If all run in this directory, set \
+             LEASEHOLD_STORE=sqlite:leases.db LEASEHOLD_DATABASE=sqlite:{service}.db"
+        )
+        .into()),
         (Some(_), Some(database)) => Ok(database),
-        _ => Err("set both LEASEHOLD_STORE and LEASEHOLD_DATABASE, or neither; they may be equal".into()),
+        _ => Err("set both LEASEHOLD_STORE and LEASEHOLD_DATABASE; they may be equal".into()),
     }
 }
 

@@ -14,6 +14,8 @@ pub(super) struct Environment {
     pub(super) store: String,
     /// Whether leases are renewed on a dedicated thread.
     pub(super) has_renewal_thread: bool,
+    /// Whether the texts of the user's errors are written to the store.
+    pub(super) keeps_errors: bool,
     pub(super) replica: Option<ReplicaId>,
     /// The address that the listener binds.
     pub(super) listen: String,
@@ -47,6 +49,13 @@ pub fn variable(name: &str) -> Result<Option<String>, String> {
         Err(env::VarError::NotPresent) => Ok(None),
         Err(env::VarError::NotUnicode(_)) => Err(format!("{name} is not UTF-8")),
     }
+}
+
+/// Returns whether cargo has started this process, as `cargo run`, `cargo test` and nextest do. Only then do
+/// the store and the database have a default. The profile says nothing: a debug build can be deployed too.
+#[must_use]
+pub fn is_started_by_cargo() -> bool {
+    env::var_os("CARGO_MANIFEST_DIR").is_some()
 }
 
 /// Reads a boolean variable, which is `false` if it is not set.
@@ -99,6 +108,7 @@ impl Environment {
 
         let is_plaintext = read_flag("LEASEHOLD_INSECURE_PLAINTEXT")?;
         let has_renewal_thread = read_flag("LEASEHOLD_RENEWAL_THREAD")?;
+        let keeps_errors = read_flag("LEASEHOLD_KEEP_ERRORS")?;
         let stop_delay = read_stop_delay()?;
         let stop_within = read_stop_within()?;
         let replica = read_replica_id()?;
@@ -113,6 +123,13 @@ impl Environment {
             return Err(
                 "LEASEHOLD_LISTEN is a wildcard: set LEASEHOLD_ADVERTISE to the address of this host".into(),
             );
+        }
+        if store.is_none() && !is_started_by_cargo() {
+            return Err(format!(
+                "LEASEHOLD_STORE is not set: set it to the URL of a store that all replicas share, or each \
+                 would lead for itself. If all run in this directory, set LEASEHOLD_STORE={DEFAULT_STORE}"
+            )
+            .into());
         }
         if store.is_none() && (external_address.is_some() || advertise.is_some()) {
             return Err(
@@ -149,6 +166,16 @@ impl Environment {
             );
             DEFAULT_STORE.to_owned()
         });
-        Ok(Self { store, has_renewal_thread, replica, listen, advertise, stop_delay, stop_within, transport })
+        Ok(Self {
+            store,
+            has_renewal_thread,
+            keeps_errors,
+            replica,
+            listen,
+            advertise,
+            stop_delay,
+            stop_within,
+            transport,
+        })
     }
 }
