@@ -121,7 +121,7 @@ fn the_page_shows_the_lines_of_the_example_and_its_dependencies() {
 #[tokio::test]
 async fn notifications_reach_only_their_user_and_bad_ones_are_refused() {
     let dir = tempfile::tempdir().unwrap();
-    let mut replica = Replica::start(dir.path(), &[]).await;
+    let mut replica = Replica::start(dir.path(), &[("CARGO_MANIFEST_DIR", ".")]).await;
     let post = async |path: &str, text: &str| replica.send(Method::POST, path, text).await;
     // This need not wait for the first consumers.
     assert_eq!(post("/users/eve/topics/news", "early").await, 202);
