@@ -7,6 +7,7 @@ use super::{
     spans::Traces,
     telemetry,
 };
+use crate::stored_errors::StoredErrors;
 use leasehold_core::{FencedError, Mark, ReplicaId, causes, sync::lock};
 use std::{
     collections::BTreeMap,
@@ -28,6 +29,8 @@ pub(crate) struct ResourceTelemetry {
     pub(crate) started_at: SystemTime,
     /// `None` under a session lock, which has no node.
     meters: Option<(ReplicaId, Meters)>,
+    /// `None` under a session lock, which has no store.
+    pub(crate) stored_errors: Option<StoredErrors>,
     /// When each recent warning was logged.
     logged_at: Mutex<BTreeMap<String, Instant>>,
 }
@@ -38,14 +41,16 @@ impl Default for ResourceTelemetry {
             traces: Traces::default(),
             started_at: wall_clock(),
             meters: None,
+            stored_errors: None,
             logged_at: Mutex::default(),
         }
     }
 }
 
 impl ResourceTelemetry {
-    pub(crate) fn new(traces: Traces, replica: ReplicaId, meters: Meters) -> Self {
-        Self { traces, meters: Some((replica, meters)), ..Self::default() }
+    pub(crate) fn new(traces: Traces, stored_errors: StoredErrors, meters: Meters) -> Self {
+        let meters = Some((stored_errors.replica.clone(), meters));
+        Self { traces, meters, stored_errors: Some(stored_errors), ..Self::default() }
     }
 
     pub(crate) fn record(&self, measurement: &Measurement<'_>) {
