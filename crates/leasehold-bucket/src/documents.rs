@@ -66,8 +66,7 @@ impl BucketDocuments {
     /// This call writes test objects, to check that the service enforces conditional writes. If the client
     /// may only read, the check is deferred to the first write.
     ///
-    /// Such a client does not expose the service's clock, so fencing tokens come from a counter. The counter
-    /// restarts if the lease's object is deleted.
+    /// Such a client does not expose the service's clock, so fencing tokens follow that of each host.
     ///
     /// Disable the client's retries by setting `max_retries: 0` in its `RetryConfig`. A client that retries
     /// returns only the last response, so a successful write could be reported as a conflict.

@@ -120,7 +120,8 @@ pub trait Driver: Send + Sync + fmt::Debug + 'static {
     /// since. Read the store's time with the first request, and again on each new connection.
     ///
     /// A store that many hosts share derives its fencing tokens from this clock, because a server can lose
-    /// its latest tokens. The estimate is never used to expire entries.
+    /// its latest tokens. With `None`, they follow the clock of the host that asks for the lease. The estimate
+    /// is never used to expire entries.
     fn time(&self) -> Option<u64>;
 
     /// Returns how far [`time`](Self::time) can differ between two processes, in addition to the error of one
@@ -159,7 +160,7 @@ pub trait Driver: Send + Sync + fmt::Debug + 'static {
     ) -> impl Future<Output = Result<Listed, DriverError>> + Send;
 
     /// Lists entries as [`list`](Self::list) does, and reads one more. The default sends two requests at
-    /// once. A store that counts its tokens needs both answers for a new name, and may save a request here.
+    /// once. A store without a clock of its own needs both answers for a new name, and may save a request here.
     #[doc(hidden)]
     fn list_and_get(
         &self,

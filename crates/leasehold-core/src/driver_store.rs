@@ -3,6 +3,7 @@
 //! ```text
 //! leases          acquire, renew, release: decide on the known state, compare and swap, retry on conflict
 //! ├─ cache        the last known state of each lease, which saves reads
+//! ├─ host_clock   the time that tokens follow if the store reports none
 //! ├─ contention   back-off after lost swaps
 //! ├─ sharing      joining, renewing and leaving a shared term
 //! ├─ name_locks   serializes the sharers of one process
@@ -33,6 +34,7 @@ mod fences;
 mod floor;
 mod forward;
 mod gate;
+mod host_clock;
 mod leases;
 mod ledgers;
 mod messages;
@@ -54,6 +56,7 @@ use cache::LeaseCache;
 use dyn_driver::DynDriver;
 use floor::LastFloor;
 use futures_util::TryStreamExt;
+use host_clock::HostClock;
 use name_locks::NameLocks;
 use overlap::Overlaps;
 use shared_gates::SharedGates;
@@ -100,6 +103,7 @@ struct Shared {
     overlaps: Overlaps,
     sleepers: Sleepers,
     last_floor: LastFloor,
+    host_clock: Option<HostClock>,
     /// Whether [`Shared::announce_marks`] has succeeded.
     has_announced_marks: AtomicBool,
 }
@@ -166,6 +170,7 @@ impl<D: Driver + Connect> DriverStore<D> {
 impl ErasedStore {
     fn on(driver: Arc<dyn DynDriver>) -> Self {
         let shared = Arc::new(Shared {
+            host_clock: HostClock::of(driver.capabilities().reach, driver.address()),
             driver,
             cache: LeaseCache::default(),
             gates: SharedGates::default(),

@@ -45,9 +45,8 @@ fn disk_findings(files: &Files, disk: Disk) -> Vec<Finding> {
         DiskKind::Ordinary => {}
         DiskKind::Memory => {
             let text = format!(
-                "{db} is on a filesystem in memory. A restart of the host loses the fence counters. \
-                 Resources that have accepted higher fence tokens then refuse new holders until their \
-                 tokens are higher again. Put the file on a disk."
+                "{db} is on a filesystem in memory. A restart of the host loses the records of schedules, \
+                 and the tokens that `fence check` has accepted. Put the file on a disk."
             );
             findings.push(Finding { severity: Warning, code: "tmpfs", text });
         }
@@ -112,7 +111,7 @@ fn file_findings(files: &Files) -> Result<Vec<Finding>, Fault> {
     if directory_mode & WORLD_WRITABLE != 0 && directory_mode & STICKY == 0 {
         let text = format!(
             "Any user may rename and remove files in the directory of {db}. If the file is removed, its \
-             fence counters are lost. Run chmod o-w on the directory."
+             leases can have two holders. Run chmod o-w on the directory."
         );
         findings.push(Finding { severity: Warning, code: "open-directory", text });
     }

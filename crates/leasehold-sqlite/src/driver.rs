@@ -100,7 +100,7 @@ impl Driver for SqliteDriver {
         &self.capabilities
     }
 
-    /// The time of the host's boot clock, in milliseconds. The time of day is never used.
+    /// The time of the host's boot clock, in milliseconds. Expiry never uses the time of day.
     fn time(&self) -> Option<u64> {
         Some(self.reader.shared.config.clock.now().as_nanos() / 1_000_000)
     }

@@ -41,7 +41,10 @@
 //! - On systems other than Linux and macOS, the clock may stop while the host is suspended. A lease then
 //!   lasts longer by that time.
 //! - A lease that would last longer than the longest ttl is reported as damaged.
-//! - A restored snapshot of the host is not noticed, so fencing tokens go back with it.
+//!
+//! Fencing tokens follow the wall clock, or the counter in the file if that is higher. They lag behind the clock
+//! by a fixed time of under a second, which depends on the host's name and the file's path. So two files that
+//! grant a lease in the same millisecond give the same token only once in a thousand times.
 //!
 //! # Files
 //! A missing directory is created with the mode 0700, and files with 0600. Files that root creates, for
@@ -50,9 +53,7 @@
 //! Bash, and options after a `;`.
 //!
 //! A file that was removed or replaced is noticed before the next request, and opened again. The old holder
-//! relies on its lease until its next renewal. A waiter that has seen a token still gets a higher one, but a
-//! new process starts again at 1. If only the row of a lease is deleted, its tokens continue above the
-//! highest that its fence checks have seen.
+//! relies on its lease until its next renewal. Tokens keep rising, unless the clock has gone back too.
 //!
 //! # Waiting
 //! Waiting processes are woken by the operating system's file events, and also poll once per `safety_poll`.

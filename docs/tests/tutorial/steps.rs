@@ -168,6 +168,13 @@ async fn press_ctrl_c(process: &mut Process) {
     process.line("stopped: Clean", PATIENCE).await;
 }
 
+/// Waits until the process has printed a token, and returns the first.
+async fn first_token(process: &Process) -> u64 {
+    let token = || process.printed().0.split_once("under token ")?.1.split_once('\n')?.0.parse().ok();
+    eventually("a token is printed", async || token().is_some()).await;
+    token().unwrap_or_default()
+}
+
 fn times_printed(process: &Process, text: &str) -> usize {
     process.printed().0.matches(text).count()
 }
@@ -197,7 +204,7 @@ fn check_ledger(folder: &TempDir, feeds: usize) -> Result<(), BoxError> {
 
 async fn fence() -> Result<(), BoxError> {
     let folder = TempDir::new()?;
-    let mut first = start("fence", &folder, "preparing invoice 1 under token 1").await?;
+    let mut first = start("fence", &folder, "preparing invoice 1 under token ").await?;
     first.pause();
     let _second = start("fence", &folder, "wrote invoice 1").await?;
     first.resume();
@@ -210,11 +217,11 @@ async fn fence() -> Result<(), BoxError> {
 
 async fn election() -> Result<(), BoxError> {
     let folder = TempDir::new()?;
-    let leader = start("election", &folder, "feed: record 1 under token 1").await?;
+    let leader = start("election", &folder, "feed: record 1 under token ").await?;
     let mut standby = start_standby("election", &folder).await?;
     assert_eq!(times_printed(&standby, "record "), 0);
     leader.kill();
-    standby.line("under token 2", PATIENCE).await;
+    assert!(first_token(&standby).await > first_token(&leader).await, "I2");
     press_ctrl_c(&mut standby).await;
     check_ledger(&folder, 1)
 }
@@ -226,8 +233,9 @@ async fn handoff() -> Result<(), BoxError> {
     let mut standby = start_standby("handoff", &folder).await?;
     press_ctrl_c(&mut leader).await;
     standby.line(r#"importing for ["ada", "bob"]"#, PATIENCE).await;
-    let expected = format!("feed: record {} under token 2", times_printed(&leader, "record ") + 1);
-    assert_eq!(standby.line("record ", PATIENCE).await.trim(), expected);
+    let expected = format!("feed: record {} under token ", times_printed(&leader, "record ") + 1);
+    assert!(standby.line("record ", PATIENCE).await.trim().starts_with(&expected), "{}", standby.report());
+    assert!(first_token(&standby).await > first_token(&leader).await, "I2");
     assert_eq!(times_printed(&standby, "starting cold"), 0, "{}", standby.report());
     check_ledger(&folder, 1)
 }
@@ -255,12 +263,12 @@ async fn tree() -> Result<(), BoxError> {
     command.env("OTEL_BSP_SCHEDULE_DELAY", "20");
 
     let mut leader = Process::spawn(&mut command)?;
-    leader.line("orders: record 1 under token 1", PATIENCE).await;
+    leader.line("orders: record 1 under token ", PATIENCE).await;
     let mut standby = Process::spawn(&mut command)?;
     wait_for_candidacy(&standby, "orders", &folder).await?;
     leader.signal(Signal::INT);
     assert!(leader.exit(PATIENCE).await.success(), "{}", leader.report());
-    standby.line("under token 2", PATIENCE).await;
+    assert!(first_token(&standby).await > first_token(&leader).await, "I2");
     check_ledger(&folder, 1)?;
 
     eventually("the handoff has the printed trace", async || has_printed_trace(&collector.spans())).await;

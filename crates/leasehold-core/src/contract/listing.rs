@@ -33,8 +33,8 @@ impl Rosters {
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct PruneOptions {
-    /// Removes only leases whose last term ended longer ago than this. Stores whose fencing tokens are plain
-    /// counters do not record that time, and reject this option.
+    /// Removes only leases whose last term ended longer ago than this. Stores without a clock of their own,
+    /// such as SQLite and etcd, do not record that time, and reject this option.
     pub unused_for: Option<Duration>,
     /// Removes only names that begin with this prefix. The caller promises that the removed names are
     /// **never used again**, so their notes and fence marks go too, on every store. Their tokens are then

@@ -351,7 +351,7 @@ pub trait LeaseStore: Send + Sync + fmt::Debug + 'static {
     ///   their [clock skew](crate::driver::Documents::clock_skew) to `unused_for`.
     ///
     /// If a removed name is used again, its fencing token is derived from the store's clock, so no token is
-    /// issued twice. Stores that only increment a counter, such as files and servers that report no time,
+    /// issued twice. Stores without a clock of their own, such as files and servers that report no time,
     /// refuse to prune. The highest tokens that resources have accepted are kept.
     fn prune(&self, unused_for: Duration) -> BoxFuture<'_, Result<Vec<LeaseName>, StoreError>>;
 

@@ -189,7 +189,7 @@ impl Shared {
         Box::pin(self.recover_counted(name, snapshot)).await.map(Some)
     }
 
-    /// Does the work of [`recover_counter`](Self::recover_counter) for a store that counts its tokens.
+    /// Does the work of [`recover_counter`](Self::recover_counter) for a store without a clock of its own.
     async fn recover_counted(
         &self,
         name: &LeaseName,

@@ -37,7 +37,7 @@ use std::{
 /// The maximum number of attempts per change. A conflict means that another client wrote first, so some
 /// client always makes progress.
 const MAX_ATTEMPTS: usize = 64;
-/// How far a new fencing token may be ahead of the server's clock, in milliseconds, before the grant is
+/// How far a new fencing token may be ahead of the clock, in milliseconds, before the grant is
 /// delayed. Tokio's timers are too coarse to enforce a smaller lead.
 const MAX_LEAD_MILLIS: u64 = 4;
 
@@ -204,13 +204,18 @@ impl Shared {
     /// Returns a floor for new fencing tokens: the server's time in milliseconds, minus one. Tokens follow
     /// that clock, so the floor also covers tokens that the server lost in a failover or a restore.
     ///
-    /// Returns `None` if the store is local or reports no time. Such a store only counts its tokens.
+    /// Returns `None` if the store is local or reports no time. Its tokens then do not prove their age.
     pub(super) fn clock_floor(&self) -> Option<Fence> {
         let time = self.driver.time()?;
         if self.driver.capabilities().reach != Reach::Network {
             return None;
         }
         Fence::new(time.saturating_sub(1)).ok()
+    }
+
+    /// Returns the floor of a new term's token by the server's clock, or else by [this host's](super::host_clock).
+    fn token_floor(&self) -> Option<Fence> {
+        self.clock_floor().or_else(|| self.host_clock?.floor())
     }
 
     /// Completes the next state before it is written. The request that begins a term decides whether the
@@ -224,16 +229,16 @@ impl Shared {
         }
     }
 
-    /// Sleeps for 1 ms if the token of a new term is more than [`MAX_LEAD_MILLIS`] ahead of the server's
-    /// clock. [`clock_floor`](Self::clock_floor) prevents duplicate tokens only if a busy lease does not
+    /// Sleeps for 1 ms if the token of a new term is more than [`MAX_LEAD_MILLIS`] ahead of the
+    /// clock. [`token_floor`](Self::token_floor) prevents duplicate tokens only if a busy lease does not
     /// issue them faster than the clock advances.
     ///
     /// The write is conditional on the previous term still being the last, so the pause separates the two
     /// terms, whichever processes hold them. The pause is fixed and does not wait for the clock to catch up,
     /// because the clock may have been set back by hours.
     async fn pace_tokens(&self, next: &Next) {
-        // The floor is one millisecond behind the server's clock.
-        if let Some(floor) = self.clock_floor()
+        // The floor is one millisecond behind the clock.
+        if let Some(floor) = self.token_floor()
             && let Some(fence) = next.lease.fence
             && fence.get() > floor.get() + 1 + MAX_LEAD_MILLIS
         {
@@ -256,12 +261,12 @@ impl Shared {
         }
 
         let crash_witness = request.crash_witness && self.driver.capabilities().crash_witness;
-        // The cache keeps tokens growing after the store was emptied: the server's clock alone cannot
+        // The cache keeps tokens growing after the store was emptied: the clock alone cannot
         // distinguish two terms within one millisecond.
         let cached_fence = self.cache.fence(&request.name);
         Ok(AcquireRequest {
             crash_witness,
-            floor: request.floor.max(self.clock_floor()).max(cached_fence),
+            floor: request.floor.max(self.token_floor()).max(cached_fence),
             ..request.clone()
         })
     }

@@ -85,8 +85,8 @@ pub(super) fn pages<'a>(
 /// error says why this store cannot prune by age.
 fn cutoff_for_age(shared: &Shared, age: Duration) -> Result<u64, &'static str> {
     let now = shared.clock_floor().ok_or(
-        "this store counts fence tokens per lease, and keeps no time of use: a removed lease would restart \
-         its count. Remove names that are never used again with `prune --retired PREFIX`, without an age",
+        "this store has no clock of its own, and keeps no time of use: a removed lease could return with a \
+         lower fence token. Remove names that are never used again with `prune --retired PREFIX`, without an age",
     )?;
     // Add the skew, so that no token is issued twice: the next token of a removed lease comes from the clock
     // alone, and another process's estimate of that clock may lag behind this one's.

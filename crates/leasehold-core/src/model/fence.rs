@@ -39,7 +39,7 @@ pub struct FenceRangeError(
 crate::debug_as_message!(FenceRangeError);
 
 impl Fence {
-    /// The first fencing token of a lease.
+    /// The lowest fencing token. Only a store in memory begins with it; the others follow a clock.
     pub const FIRST: Self = Self(NonZeroU64::MIN);
     /// The highest fencing token, 2^53 − 1. At a thousand terms a second it lasts 285,000 years.
     pub const MAX: Self = Self(NonZeroU64::new((1 << 53) - 1).expect("not zero"));

@@ -31,7 +31,7 @@ async fn fresh(server: Arc<EtcdServer>, case: String) -> Subject {
     let time = FastForward::of(&store, &other);
     Subject::new(Arc::new(store), Arc::new(other), time).damaged_by(move |name| {
         let key = format!("leasehold/{case}/lease/{name}/value");
-        assert!(server.ctl(&["get", &key]).contains("\"fence\":1"), "it was there");
+        assert!(server.ctl(&["get", &key]).contains("\"fence\":"), "it was there");
         server.ctl(&["put", &key, "fence=-1"]);
         Box::pin(std::future::ready(()))
     })

@@ -1,11 +1,22 @@
 //! A backup was restored: the cluster has forgotten what came after it, and counts its revisions anew.
 
 use crate::common::{number, open, release, renew, replica, request, retry, retry_acquire, round, win};
-use leasehold_core::{AcquireRequest, LeaseStore, Messages, Renew, Roster};
+use leasehold_core::{AcquireRequest, Fence, LeaseStore, Messages, Renew, Roster};
 use leasehold_testkit::etcd::{Etcd, EtcdServer, Flavour};
 use std::{collections::HashSet, time::Duration};
 
-/// Fences come again as well: etcd tells no time that they could follow. Whoever remembers one repairs that.
+#[tokio::test]
+async fn a_new_process_gets_a_higher_token_than_one_that_was_lost_with_a_restore() {
+    let mut server = Etcd::new().start().await.unwrap();
+    let store = open(&server.url()).await;
+    let backup = server.back_up();
+    let lost = win(&store, "feed").await.claim;
+    server.restore(&backup).await.unwrap();
+    let next = retry_acquire(&open(&server.url()).await, &request("feed", "other")).await;
+    assert!(next.fence > lost.fence, "I2: {next:?} after {lost:?}");
+}
+
+/// Tokens that are ahead of the clock are counted, so they come again as well.
 #[tokio::test]
 async fn a_claim_that_was_lost_with_a_restore_is_not_taken_for_the_one_in_its_place() {
     claim_lost_with_a_restore(Flavour::Etcd35).await;
@@ -23,7 +34,8 @@ fn mod_revision(server: &EtcdServer) -> u64 {
 async fn claim_lost_with_a_restore(flavour: Flavour) {
     let mut server = Etcd::new().flavour(flavour).start().await.unwrap();
     let (store, other) = (open(&server.url()).await, open(&server.url()).await);
-    release(&store, &win(&store, "feed").await.claim).await;
+    let ahead = AcquireRequest { floor: Fence::new(4_000_000_000_000).ok(), ..request("feed", "me") };
+    release(&store, &retry_acquire(&store, &ahead).await).await;
     let backup = server.back_up();
     let lost = win(&store, "feed").await.claim;
     let before = mod_revision(&server);

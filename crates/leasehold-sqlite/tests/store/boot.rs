@@ -1,7 +1,8 @@
 //! Boots and clocks: what a restart of the host ends, and what it does not.
 
 use crate::support::{
-    PATIENCE, Part, corrupt, fresh, home, lease, open, refused, renew, replica, request, won,
+    AHEAD, PATIENCE, Part, corrupt, counted_request, fresh, home, lease, open, refused, renew, replica,
+    request, won,
 };
 use leasehold_core::{
     Acquire, AcquireRequest, Clock, EndReason, LeaseState, LeaseStore, ManualClock, Messages, Moment,
@@ -29,7 +30,7 @@ async fn a_restart_of_the_host_ends_every_claim_and_no_counter() {
     for uptime in [Duration::from_secs(1), Duration::from_secs(1_000_000)] {
         let (_dir, path) = home();
         let before = in_boot(&path, "one", uptime).await;
-        let first = won(before.acquire(&request("feed", "a")).await).claim;
+        let first = won(before.acquire(&counted_request("feed", "a")).await).claim;
         assert!(matches!(before.release(&first, &ReleaseOptions::default()).await, Release::Released));
         let claim = won(before.acquire(&request("feed", "a")).await).claim;
         drop(before);
@@ -42,7 +43,7 @@ async fn a_restart_of_the_host_ends_every_claim_and_no_counter() {
         let granted = won(after.acquire(&request("feed", "b")).await);
         assert_eq!(
             (granted.claim.fence.get(), granted.predecessor.end_reason()),
-            (3, EndReason::Expired),
+            (AHEAD + 3, EndReason::Expired),
             "I2"
         );
     }

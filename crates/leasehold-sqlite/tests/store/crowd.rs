@@ -1,6 +1,6 @@
 //! Many candidates, in one process and in several.
 
-use crate::support::{Part, fresh, home, lease, open, raw, request, won};
+use crate::support::{AHEAD, Part, fresh, home, lease, open, raw, request, won};
 use leasehold_core::{
     Acquire, LeaseStore, Scope,
     driver::{Collection, Condition, Driver, Key, Selection, Swap, Swapped},
@@ -21,7 +21,7 @@ async fn processes_that_share_a_replica_id_share_no_fence() {
         all.extend(fences);
     }
     // Each of the sixty terms had a fence of its own, and no other term took place.
-    assert_eq!(all, (1..=60).collect());
+    assert_eq!(all, (AHEAD + 1..=AHEAD + 60).collect());
     for part in parts {
         part.end().await;
     }

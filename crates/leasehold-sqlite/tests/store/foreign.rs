@@ -1,6 +1,6 @@
 //! Files that are not ours, or not for us: refused, and left as they are.
 
-use crate::support::{PATIENCE, Part, fresh, home, lease, open, raw, request, won};
+use crate::support::{PATIENCE, Part, counted_request, fresh, home, lease, open, raw, request, won};
 use leasehold_core::{Acquire, EndReason, LeaseStore, Renew, Renewal, StoreError, StoreErrorKind};
 use leasehold_sqlite::{Config, SqliteStore};
 use std::{path::Path, time::Duration};
@@ -129,7 +129,7 @@ async fn a_file_that_is_locked_for_good_is_told_within_the_busy_timeout() {
 #[tokio::test]
 async fn a_removed_or_replaced_file_is_noticed_and_floors_repair_the_counter() {
     let (_dir, path, store) = fresh().await;
-    let claim = won(store.acquire(&request("feed", "a")).await).claim;
+    let claim = won(store.acquire(&counted_request("feed", "a")).await).claim;
     std::fs::remove_file(&path).unwrap();
     // Another process finds nothing, and makes a store of its own; its log must not be mistaken for the old
     // one.

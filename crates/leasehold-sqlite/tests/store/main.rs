@@ -29,6 +29,7 @@ mod renewals;
 mod support;
 #[cfg(unix)]
 mod takeover;
+mod tokens;
 #[cfg(unix)]
 mod waking;
 #[cfg(windows)]

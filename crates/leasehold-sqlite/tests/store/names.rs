@@ -1,6 +1,6 @@
 //! Names and paths are data.
 
-use crate::support::{lease, open, request, won};
+use crate::support::{AHEAD, counted_request, lease, open, request, won};
 use leasehold_core::{Fence, FenceChecks, LeaseStore, ResourceName};
 use leasehold_sqlite::SqliteStore;
 use leasehold_testkit::steps::within;
@@ -13,8 +13,8 @@ async fn odd_paths_are_ordinary_and_one_file_is_one_store() {
     {
         let path = dir.path().join(name);
         let store = open(&path).await;
-        let fence = won(store.acquire(&request("feed", name)).await).claim.fence;
-        assert_eq!(fence, Fence::FIRST, "{name}: it is a file of its own");
+        let fence = won(store.acquire(&counted_request("feed", name)).await).claim.fence;
+        assert_eq!(fence.get(), AHEAD + 1, "{name}: it is a file of its own");
         assert!(path.is_file(), "{name}");
         assert_eq!(store.address(), format!("sqlite:{}", path.canonicalize().unwrap().display()));
     }
@@ -29,7 +29,7 @@ async fn odd_paths_are_ordinary_and_one_file_is_one_store() {
         SqliteStore::open(&address).await.unwrap(),
     ] {
         let record = same.inspect(&lease("feed")).await.unwrap();
-        assert_eq!(record.counter, Some(Fence::FIRST));
+        assert_eq!(record.counter.map(Fence::get), Some(AHEAD + 1));
         assert_eq!(same.address(), format!("sqlite:{}", path.canonicalize().unwrap().display()));
     }
 }

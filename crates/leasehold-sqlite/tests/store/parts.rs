@@ -100,7 +100,7 @@ async fn contend(path: &Path, name: &str, times: &str) {
     let mut watch = store.watch(Scope::Names(vec![lease(name)])).await.unwrap();
     let mut fences = Vec::new();
     while fences.len() < times.parse().unwrap() {
-        match store.acquire(&request(name, "one and the same")).await {
+        match store.acquire(&crate::support::counted_request(name, "one and the same")).await {
             Acquire::Granted(granted) => {
                 fences.push(granted.claim.fence.to_string());
                 let renewed = store.renew(&[Renewal { claim: granted.claim.clone(), ttl: LONG }]).await;

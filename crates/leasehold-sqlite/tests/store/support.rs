@@ -1,6 +1,6 @@
 //! Stores in temporary directories, short words for requests, and parts played by processes of their own.
 
-use leasehold_core::{Acquire, AcquireRequest, StoreError, StoreErrorKind};
+use leasehold_core::{Acquire, AcquireRequest, Fence, StoreError, StoreErrorKind};
 use leasehold_sqlite::{Config, MAX_PATIENCE, SqliteStore};
 use leasehold_testkit::steps;
 pub(crate) use leasehold_testkit::{
@@ -67,8 +67,15 @@ pub(crate) fn request(name: &str, by: &str) -> AcquireRequest {
     AcquireRequest { ttl: LONG, ..steps::request(name, by) }
 }
 
+/// A floor that no clock reaches, so that the tokens above it are counted.
+pub(crate) const AHEAD: u64 = 5_000_000_000_000;
+
+pub(crate) fn counted_request(name: &str, by: &str) -> AcquireRequest {
+    AcquireRequest { floor: Fence::new(AHEAD).ok(), ..request(name, by) }
+}
+
 pub(crate) fn with_session(name: &str, by: &str) -> AcquireRequest {
-    AcquireRequest { crash_witness: true, ..request(name, by) }
+    AcquireRequest { crash_witness: true, ..counted_request(name, by) }
 }
 
 #[track_caller]

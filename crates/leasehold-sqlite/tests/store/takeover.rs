@@ -1,6 +1,6 @@
 //! Takeover after a crash: the operating system's word against a ttl of an hour.
 
-use crate::support::{Part, beside, eventually, home, lease, open, request, until, with_session, won};
+use crate::support::{AHEAD, Part, beside, eventually, home, lease, open, request, until, with_session, won};
 use leasehold_core::{Acquire, EndReason, LeaseState, LeaseStore, Scope};
 use std::path::Path;
 
@@ -14,7 +14,7 @@ async fn every_claim_of_a_crashed_process_ends_with_the_first_that_is_noticed() 
     let (_dir, path) = home();
     let mut holder = Part::start("hold", &path, "one two three");
     for _ in 0..3 {
-        assert_eq!(holder.says().await, "granted 1");
+        assert_eq!(holder.says().await, format!("granted {}", AHEAD + 1));
     }
     let store = open(&path).await;
     let mut watch = store.watch(Scope::All).await.unwrap();
@@ -126,7 +126,10 @@ async fn session_files_that_nobody_needs_are_swept() {
     let store = open(&path).await;
     assert_eq!(sessions(&path).len(), 1);
     let granted = won(store.acquire(&request("feed", "b")).await);
-    assert_eq!((granted.predecessor.end_reason(), granted.claim.fence.get()), (EndReason::Crashed, 2));
+    assert_eq!(
+        (granted.predecessor.end_reason(), granted.claim.fence.get()),
+        (EndReason::Crashed, AHEAD + 2)
+    );
     eventually("the file is removed", async || sessions(&path).is_empty()).await;
 
     let mut holder = Part::start("hold", &path, "another");

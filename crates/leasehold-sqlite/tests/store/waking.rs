@@ -1,7 +1,8 @@
 //! Who is woken by what, over processes.
 
 use crate::support::{
-    LONG, Part, beside, fresh, home, lease, open, polling, raw, release, request, until, won,
+    AHEAD, LONG, Part, beside, counted_request, fresh, home, lease, open, polling, raw, release, request,
+    until, won,
 };
 use leasehold_core::{LeaseStore, Renewal, Scope};
 use leasehold_sqlite::SqliteStore;
@@ -19,8 +20,8 @@ async fn events_alone_tell_every_change_of_hands() {
     let mut watch = other.watch(Scope::Names(vec![lease("feed")])).await.unwrap();
     // Several times: a subscription that is used up by its first event is none (B98).
     for round in 1..=20 {
-        let claim = won(store.acquire(&request("feed", "a")).await).claim;
-        assert_eq!(claim.fence.get(), round);
+        let claim = won(store.acquire(&counted_request("feed", "a")).await).claim;
+        assert_eq!(claim.fence.get(), AHEAD + round);
         until(&mut watch, |record| record.claim() == Some(&claim)).await;
         release(&store, &claim).await;
         let seen = until(&mut watch, |record| record.claim().is_none()).await;
@@ -92,7 +93,7 @@ async fn a_removed_wake_file_is_missed_for_one_safety_poll_at_most() {
 #[ignore = "needs namespaces"]
 async fn a_process_that_gets_no_events_still_wakes() {
     let (_dir, path, store) = fresh().await;
-    let claim = won(store.acquire(&request("feed", "a")).await).claim;
+    let claim = won(store.acquire(&counted_request("feed", "a")).await).claim;
     leasehold_testkit::needs::namespaces(&["--user", "--map-root-user"]);
     let mut command = std::process::Command::new("unshare");
     let script = "echo 0 > /proc/sys/user/max_inotify_instances && exec \"$@\"";
@@ -103,6 +104,6 @@ async fn a_process_that_gets_no_events_still_wakes() {
     assert_eq!(waiter.says().await, "no-events", "its doctor says so");
     assert_eq!(waiter.says().await, "waiting");
     release(&store, &claim).await;
-    assert_eq!(waiter.says().await, "granted 2 released");
+    assert_eq!(waiter.says().await, format!("granted {} released", AHEAD + 2));
     waiter.end().await;
 }

@@ -1,6 +1,6 @@
 //! Paths, the clock and exclusion between processes on Windows.
 
-use crate::support::{fresh, home, lease, open, release, request, won};
+use crate::support::{AHEAD, counted_request, fresh, home, lease, open, release, request, won};
 use leasehold_core::{Acquire, BootClock, Clock, LeaseStore};
 use leasehold_sqlite::SqliteStore;
 use leasehold_testkit::steps::poll;
@@ -90,14 +90,14 @@ async fn role_of_counter() {
     let store = open(&path).await;
     let name = format!("process-{}", std::process::id());
     for _ in 0..TURNS {
-        let acquire = async || match store.acquire(&request("counter", &name)).await {
+        let acquire = async || match store.acquire(&counted_request("counter", &name)).await {
             Acquire::Granted(granted) => Some(granted.claim),
             Acquire::Refused(error) => panic!("{error}"),
             _ => None,
         };
         let claim = poll("the lease", acquire).await;
         let count = read_number(&path) + 1;
-        assert_eq!(claim.fence.get(), count, "each term sees the work of all earlier ones");
+        assert_eq!(claim.fence.get(), AHEAD + count, "each term sees the work of all earlier ones");
         write_number(&path, count);
         release(&store, &claim).await;
     }

@@ -140,7 +140,7 @@ impl Driver for Server {
         self.queue.driver.list(collection, selection).await
     }
 
-    /// One request, as on etcd, which is the only server that counts its tokens.
+    /// One request, as on etcd, which is the only server that reports no time.
     async fn list_and_get(
         &self,
         collection: Collection,
