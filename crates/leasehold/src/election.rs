@@ -6,7 +6,7 @@
 //!
 //! This file has the actor and that cycle. `candidate` runs one campaign, `handoffs` decides when a leader
 //! hands over, `succession` is the receiving side of a handoff, and `lifecycle` decides when the election
-//! ends.
+//! ends. `former_shards` delays the first campaign while a group of the same name works.
 //!
 //! Each term is run by a child actor, the *holder*, which starts the worker and releases the lease. The
 //! *roster* is the store's list of the candidates for a lease. A replica is *warm* if it has the result of
@@ -18,6 +18,7 @@ mod builder;
 mod candidate;
 mod elector;
 mod flapping;
+mod former_shards;
 mod handle;
 mod handoffs;
 mod leader;
@@ -78,6 +79,10 @@ use tokio::{sync::watch, task::JoinSet, time::Instant};
 // Large variants are boxed, because every message of an actor is as large as the largest variant.
 #[derive(Debug)]
 pub(crate) enum ElectionMsg {
+    /// Start campaigning as soon as no group of the same name works.
+    Start,
+    /// A group of the same name works, so the first campaign has to wait.
+    GroupWorks,
     /// Start campaigning, unless the replica already campaigns or leads.
     Begin,
     /// An event for the current campaign, or a change of the lease that was observed while resting.
@@ -203,6 +208,11 @@ pub(crate) struct ElectionState {
 enum Phase {
     Campaigning(Box<Candidate>),
     Leading(ActorRef<HolderMsg>),
+    /// The election looks for a group of the same name, or waits for it to stop.
+    Starting {
+        is_waiting: bool,
+        _task: AbortOnDrop,
+    },
     /// The election has not begun yet, pauses between two terms, or is stopping.
     Resting,
 }
@@ -276,8 +286,14 @@ impl Actor for ElectionActor {
         election: &mut ElectionState,
     ) -> Result<(), ActorProcessingErr> {
         match msg {
+            ElectionMsg::Start => election.start(&me),
+            ElectionMsg::GroupWorks => {
+                if let Phase::Starting { is_waiting, .. } = &mut election.phase {
+                    *is_waiting = true;
+                }
+            }
             ElectionMsg::Begin => {
-                if matches!(election.phase, Phase::Resting) {
+                if matches!(election.phase, Phase::Resting | Phase::Starting { .. }) {
                     election.campaign(&me);
                 }
             }
@@ -388,7 +404,8 @@ impl ElectionState {
     /// it is standing by.
     fn sync_warm_state(&mut self) {
         let Some(is_warm) = self.is_warm() else { return };
-        let mut is_standing_by = false;
+        // A replica that waits for a group must become ready, or a rolling deploy would never stop that group.
+        let mut is_standing_by = matches!(self.phase, Phase::Starting { is_waiting: true, .. });
         if let Phase::Campaigning(candidate) = &mut self.phase {
             candidate.set_warm(is_warm);
             is_standing_by = candidate.is_standing_by();
@@ -474,6 +491,19 @@ impl ElectionState {
         });
     }
 
+    /// Sends `Begin` once no group of this election's name works.
+    fn start(&mut self, me: &ActorRef<ElectionMsg>) {
+        let ElectionArgs { ctx, options, .. } = &self.args;
+        let store = ctx.store.clone();
+        let name = options.name.clone();
+        let me = me.clone();
+        let task = spawn_on(&ctx.internal_runtime, async move {
+            former_shards::wait_for_group(store, name, || drop(me.cast(ElectionMsg::GroupWorks))).await;
+            let _ = me.cast(ElectionMsg::Begin);
+        });
+        self.phase = Phase::Starting { is_waiting: false, _task: task.into() };
+    }
+
     /// Starts a new campaign, forgets how the last term ended, and publishes `Position::Campaigning`.
     fn campaign(&mut self, me: &ActorRef<ElectionMsg>) {
         // Only the first campaign belongs to the trace that started the election. Later ones may begin months
@@ -507,7 +537,7 @@ impl ElectionState {
             let is_our_claim = match &self.phase {
                 Phase::Campaigning(candidate) => candidate.has_made(claim.attempt),
                 Phase::Leading(_) => true,
-                Phase::Resting => false,
+                Phase::Starting { .. } | Phase::Resting => false,
             };
             if !is_our_claim {
                 self.succession.on_superseded(claim.fence);
@@ -563,7 +593,7 @@ impl ElectionState {
         match &self.phase {
             Phase::Campaigning(_) => self.on_campaign_msg(me, CampaignMsg::Invited(trace)).await?,
             // A new campaign begins with a request.
-            Phase::Resting => {
+            Phase::Starting { .. } | Phase::Resting => {
                 self.args.options.trace = trace;
                 self.campaign(me);
             }

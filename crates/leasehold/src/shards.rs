@@ -126,8 +126,8 @@
 //! `GROUP/layout` is only a lock, so `leasehold prune` may remove it. The count is stored in a name below it,
 //! which stays.
 //!
-//! A lease that is named just `GROUP` is unrelated, unless the group
-//! [replaces](ShardsBuilder::replacing_lease) it. A group's name has at most 181 bytes.
+//! The group and a lease that is named just `GROUP` [exclude each other](ShardsBuilder::replacing_lease).
+//! A group's name has at most 181 bytes.
 
 mod assignment;
 mod builder;

@@ -19,8 +19,8 @@ const SHARDS: u32 = 4;
 enum Form {
     Single,
     Replacing,
-    /// Shards without the setting. They promise nothing, but must not harm the other members.
-    Unrelated,
+    /// Shards without the setting, which find out by themselves that their name was a lease.
+    Sharded,
 }
 
 #[derive(Default)]
@@ -83,7 +83,7 @@ impl Program {
             record.begun.len() - 1
         });
         let since = &record.begun[number..];
-        if self.form != Form::Unrelated && since.contains(&Form::Single) && since.contains(&Form::Replacing) {
+        if since.contains(&Form::Single) && since.iter().any(|form| *form != Form::Single) {
             record.overlap.get_or_insert_with(|| format!("{term:?} works after the other form has begun"));
         }
     }
@@ -134,9 +134,8 @@ fn a_deploy_and_its_rollback_never_run_both_forms() {
         until_only(Form::Single, &record).await?;
         for goal in [Form::Replacing, Form::Single] {
             for replica in REPLICAS {
-                let lacks_setting = goal == Form::Replacing && rng.random_ratio(1, 6);
-                let program =
-                    Program::choose(if lacks_setting { Form::Unrelated } else { goal }, &record, rng);
+                let lacks_setting = goal == Form::Replacing && rng.random_ratio(1, 2);
+                let program = Program::choose(if lacks_setting { Form::Sharded } else { goal }, &record, rng);
                 cluster.note(format!("{replica} becomes {:?} with a ttl of {:?}", program.form, program.ttl));
                 cluster.roll_out([replica], async move |replica| program.clone().main(replica).await).await;
                 sleep(rng.random_range(0..5000) * MS).await;

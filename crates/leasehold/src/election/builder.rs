@@ -495,7 +495,7 @@ impl ElectionBuilder {
         if let Some(guard) = unready_guard {
             let _ = actor.cast(WarmerMsg::KeepUnready(guard).into());
         }
-        let _ = actor.cast(ElectionMsg::Begin);
+        let _ = actor.cast(if is_shard { ElectionMsg::Begin } else { ElectionMsg::Start });
         Ok(election)
     }
 }

@@ -129,7 +129,9 @@ impl ElectionState {
             MessageKind::Propose { .. } | MessageKind::Yours | MessageKind::Abort => match self.phase {
                 // A leader cannot take over: the message is late, or not meant for this term.
                 Phase::Leading(_) => false,
-                Phase::Campaigning(_) | Phase::Resting => self.succession.on_message(from, message),
+                Phase::Campaigning(_) | Phase::Starting { .. } | Phase::Resting => {
+                    self.succession.on_message(from, message)
+                }
             },
             _ => {
                 self.tell_holder(HolderMsg::Message { from, message: Box::new(message) });

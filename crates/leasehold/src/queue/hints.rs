@@ -6,7 +6,7 @@
 //!
 //! An acquire, a join or a sharer's release writes a lull after it has lost three such races and 250 ms. A
 //! queue then sends no request until the lulls that it has seen are gone, for about 2 s at most. Renewals,
-//! releases and holds that reuse a seat go on. The members of a group with `replacing_lease` heed neither
+//! releases and holds that reuse a seat go on. The members of a group that replaces a lease heed neither
 //! kind of hint.
 
 use leasehold_core::{AttemptId, Candidacy, Moment, roster::Barrier, store::ShareMode};

@@ -306,26 +306,28 @@ impl<K: Clone + Send + Sync + 'static> ShardsBuilder<K> {
         self
     }
 
-    /// Sets whether this group replaces an election or a lease of the same name. Use this to migrate from a
-    /// single leader to shards. Default: off, and a joining replica only logs a warning if that lease is
-    /// held.
+    /// Makes the members hold the lease with the group's name even if the store does not know that lease.
+    /// Default: off.
     ///
-    /// Each member holds the old lease in [shared mode](crate::Lease::shared), and runs shards only while it
-    /// does. The old leader and the shards therefore never run at the same time, during either a rolling
-    /// deploy or a rollback. The old program needs no change. A member has weight 0 while it waits for the
-    /// lease.
+    /// A group never needs this to replace an election or a lock: if the store knows a lease of its name,
+    /// each member holds it in [shared mode](crate::Lease::shared), and runs shards only while it does. The
+    /// old leader and the shards therefore never run at the same time, during either a rolling deploy or a
+    /// rollback. The old program needs no change. A member has weight 0 while it waits for the lease.
     ///
-    /// Keep this enabled on all members for as long as you may need to roll back. To roll back, stop all
-    /// members. The old program acquires the lease once the last member has stopped, or a ttl later if a
-    /// member has crashed.
+    /// Otherwise the members only watch the name. An election of that name waits for them. But the first lock
+    /// or schedule of that name is granted, and overlaps with the shards until the members have seen it and
+    /// dropped their workers. With this setting, it waits too.
+    ///
+    /// The old program acquires the lease once the last member has stopped, or a ttl later if a member has
+    /// crashed.
     ///
     /// * While the old program holds the lease, `leasehold status` shows the members as `draining`.
     /// * If a member crashes or stalls, only its own shards move.
     /// * `leasehold handoff` cannot give the lease back to the old program.
     /// * If all members lose the store for a ttl, an old program that still waits may acquire the lease. The
     ///   shards then wait until it stops.
-    /// * Each member writes to the one record of the old lease three times in a ttl, so disable this when you
-    ///   no longer need it.
+    /// * Each member writes to the one record of the old lease three times in a ttl. Only a group with
+    ///   a name that was never a lease avoids that.
     pub const fn replacing_lease(mut self, replaces: bool) -> Self {
         self.untyped.replaces_lease = replaces;
         self
@@ -481,7 +483,7 @@ impl<K: Clone + Send + Sync + 'static> ShardsBuilder<K> {
     ///   readiness, and no warm standby takes over from it, so give it a timeout too.
     /// * A member that fails a health check keeps its results for 10 minutes, and lets healthy members
     ///   acquire shards first.
-    /// * With [`replacing_lease`](Self::replacing_lease), an outage of the store drops all results.
+    /// * If the group [replaces a lease](Self::replacing_lease), an outage of the store drops all results.
     /// * With `pause_after_crashes`, a shard whose term was lost gets its next warm standby only after two
     ///   minutes.
     /// * A warm-up that kills its process moves on from standby to standby. With `pause_after_crashes`, the

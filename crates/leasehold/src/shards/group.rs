@@ -112,8 +112,9 @@ pub(super) struct Settings {
     pub(super) first_claims_at: Instant,
     /// The latest time to which joining members can delay `first_claims_at`.
     pub(super) first_claims_deadline: Instant,
-    /// Set if the group replaces the lease of its name.
-    pub(super) group_hold: Option<GroupHoldSettings>,
+    /// Whether the group needs the lease of its name from the start.
+    pub(super) replaces_lease: bool,
+    pub(super) group_hold: GroupHoldSettings,
     /// The leases that the watch follows.
     pub(super) watched: NameSet,
     /// Set if this replica pauses shards after crashes.
@@ -122,9 +123,9 @@ pub(super) struct Settings {
 }
 
 impl Settings {
-    /// Starts to acquire the group hold. Returns `None` if the group replaces no lease.
-    fn request_group_hold(&self, group: &ActorRef<GroupMsg>) -> Option<GroupHold> {
-        Some(GroupHold::request(&self.node, &self.names.group, self.group_hold.as_ref()?, group.clone()))
+    /// Starts to acquire the group hold.
+    fn request_group_hold(&self, group: &ActorRef<GroupMsg>) -> GroupHold {
+        GroupHold::request(&self.node, &self.names.group, &self.group_hold, group.clone())
     }
 }
 
@@ -242,12 +243,11 @@ impl Actor for GroupActor {
             sources.spawn(exchange.run(on_read).boxed());
         }
 
-        let Settings { node, names, .. } = &settings;
-        let group_hold = settings.request_group_hold(&me);
-        let store = node.store_handle().clone();
-        sources.spawn(
-            seat::warn_of_holder(store, names.clone(), node.replica().clone(), group_hold.is_some()).boxed(),
-        );
+        let group_hold = settings.replaces_lease.then(|| settings.request_group_hold(&me));
+        if group_hold.is_none() {
+            let store = settings.node.store_handle().clone();
+            sources.spawn(seat::watch_for_first_use(store, settings.names.group.clone(), me.clone()).boxed());
+        }
         let group = me.clone();
         sources.spawn(settings.health.clone().follow(move || drop(group.cast(GroupMsg::Reconcile))).boxed());
 
@@ -335,6 +335,7 @@ impl Group {
                 self.settings.weight = weight;
                 self.moves.set_due([]);
             }
+            GroupMsg::NameUsed(record) => self.on_name_used(&record, now),
             GroupMsg::GroupHold(event) => self.on_group_hold_event(*event, now),
             GroupMsg::LayoutReplaced(why) => {
                 self.report_replaced_layout(why);
@@ -403,6 +404,25 @@ impl Group {
         self.view.set_leases(leases, now);
     }
 
+    /// Gives up the shards that run without the group hold, and begins to wait for that.
+    fn on_name_used(&mut self, record: &LeaseRecord, now: Instant) {
+        seat::warn_of_holder(record);
+        // A holder is working already, so the shards get no time to finish.
+        let is_held = seat::sole_holder(record).is_some();
+        let within = if is_held { Duration::ZERO } else { self.settings.move_within };
+        self.give_up_shards("a lease with the group's name is in use", StopPlan::new(now, within));
+        if self.leaving.is_none() {
+            self.group_hold = Some(self.settings.request_group_hold(&self.me));
+        }
+    }
+
+    fn give_up_shards(&mut self, trigger: &str, plan: StopPlan) {
+        let departure = self.departure(trigger, plan);
+        for shard in self.local_shards.values_mut() {
+            shard.give_up(departure.clone());
+        }
+    }
+
     fn on_group_hold_event(&mut self, event: GroupHoldEvent, now: Instant) {
         let Some(group_hold) = &mut self.group_hold else { return };
         match event {
@@ -415,11 +435,7 @@ impl Group {
             }
             GroupHoldEvent::Ending(within) => {
                 group_hold.state = GroupHoldState::Ending;
-                let departure =
-                    self.departure("its hold of the group's lease ends", StopPlan::new(now, within));
-                for shard in self.local_shards.values_mut() {
-                    shard.give_up(departure.clone());
-                }
+                self.give_up_shards("its hold of the group's lease ends", StopPlan::new(now, within));
             }
             GroupHoldEvent::Refused(error) => {
                 self.settings.report.send_modify(|report| report.failure = Some(error));
@@ -430,7 +446,7 @@ impl Group {
                     leaving.worst_result = leaving.worst_result.max(stopped);
                     self.group_hold = None;
                 }
-                None => self.group_hold = self.settings.request_group_hold(&self.me),
+                None => self.group_hold = Some(self.settings.request_group_hold(&self.me)),
             },
         }
     }

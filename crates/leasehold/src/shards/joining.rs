@@ -14,7 +14,7 @@ use super::{
     membership::Membership,
     message::GroupMsg,
     requests::with_retries,
-    seat::GroupHoldSettings,
+    seat::{self, GroupHoldSettings},
     sources::{Presence, leases_of},
     starts::CrashHistory,
     suspects::{SuspectExchange, Suspects},
@@ -245,8 +245,7 @@ impl GroupOptions {
         let health = health.unwrap_or_default().fork();
         let ResolvedKeys { names, leases, partitions } = keys.resolve(&group)?;
         let limits = options.settings(node.context())?;
-        let group_hold = replaces_lease
-            .then(|| GroupHoldSettings::new(&options, limits.join_within + limits.release_within));
+        let group_hold = GroupHoldSettings::new(&options, limits.join_within + limits.release_within);
         let marker = Marker::new(&node, &names, options.ttl);
         with_retries(|| marker.establish()).await?;
 
@@ -266,6 +265,13 @@ impl GroupOptions {
         let min_ttl = store.capabilities().min_ttl;
         let member_ttl = options.ttl.clamp(MIN_MEMBER_TTL, MAX_MEMBER_TTL).max(min_ttl);
         let start_period = is_idle.then(|| settle.max(min_ttl));
+
+        // A name that has ever been a lease may still be one for another version of the program.
+        let former_lease = with_retries(|| seat::read_lease(store, &names.group)).await?;
+        if let Some(record) = &former_lease {
+            seat::warn_of_holder(record);
+        }
+        let replaces_lease = replaces_lease || former_lease.is_some();
 
         // Record this start. A replica that keeps crashing begins in quarantine.
         let process = AttemptId::random();
@@ -386,6 +392,7 @@ impl GroupOptions {
             move_within,
             first_claims_at: now + claim_delay.initial,
             first_claims_deadline: now + claim_delay.max,
+            replaces_lease,
             group_hold,
             watched,
             suspects,

@@ -46,6 +46,8 @@ pub(super) enum GroupMsg {
     Weight(u16),
     /// Another layout has replaced this replica's in the store. The text describes the mismatch.
     LayoutReplaced(String),
+    /// The lease with the group's name is used for the first time, so the shards now need a hold of it.
+    NameUsed(Box<LeaseRecord>),
     /// The group replaces a plain lease, and this replica's shared hold of that lease has changed state.
     GroupHold(Box<GroupHoldEvent>),
     /// Update the plan, and act on it.

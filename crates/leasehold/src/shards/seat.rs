@@ -1,16 +1,18 @@
-//! The *group hold*, which implements [`replacing_lease`](super::ShardsBuilder::replacing_lease).
+//! The *group hold*, which keeps a group from working beside a lease of the same name.
 //!
-//! An earlier version of the user's program may do the same work without shards, under a lease with the name
-//! of the group. To exclude that program, each member holds that lease in shared mode, like a reader of a
+//! Another version of the user's program may do the same work without shards, under a lease with the name of
+//! the group. To exclude that program, each member holds that lease in shared mode, like a reader of a
 //! read-write lock, and runs shards only while it does. So the store enforces the exclusion, whichever
 //! release the other program uses, and no member relies on another.
 //!
+//! All members write to that one record, which large groups should not pay for without need. So they take the
+//! hold only if the store knows the lease, or with [`replacing_lease`](super::ShardsBuilder::replacing_lease).
+//! Until then they watch the name, and give up their shards at its first use. An election does not let it come
+//! to that, because it waits for a group that works.
+//!
 //! *Seat* is another name for the group hold. The module keeps it because its path is a log target.
 
-use super::{
-    layout::Names,
-    message::{GroupHoldEvent, GroupMsg},
-};
+use super::message::{GroupHoldEvent, GroupMsg};
 use crate::{
     client::{handle::StoreHandle, messenger::MessengerMsg},
     context::Context,
@@ -18,13 +20,13 @@ use crate::{
     lease::Lease,
     lease_options::LeaseOptions,
     node::Node,
-    presence::Share,
     stopped::Stopped,
     support::{reply::Callback, seed},
     term::Term,
 };
 use leasehold_core::{
-    LeaseName, Message, Release, ReplicaId, StoreErrorKind,
+    LeaseName, LeaseRecord, LeaseState, Message, Release, ReplicaId, Scope, StoreError, StoreErrorKind,
+    WatchEvent,
     campaign::Defeat,
     handoff::{HandoffMessage, MessageKind, wire},
     sync::{AbortOnDrop, spawn},
@@ -246,30 +248,50 @@ impl Drop for EndShardsOnDrop<'_> {
     }
 }
 
-/// Warns if the lease with the group's name has an exclusive holder. This is not an error: a program may
-/// use the name for both on purpose. The check is only advisory, so store errors are ignored.
-pub(super) async fn warn_of_holder(store: StoreHandle, names: Names, me: ReplicaId, replaces_lease: bool) {
-    let Ok(record) = store.inspect(&names.group).await else { return };
-    let Some(holder) = record.claim().map(|claim| &claim.replica) else { return };
-    if holder.is_shared() {
-        return;
+/// Reads the lease with the group's name. Returns `None` if it has never been held.
+pub(super) async fn read_lease(
+    store: &StoreHandle,
+    group: &LeaseName,
+) -> Result<Option<LeaseRecord>, StoreError> {
+    match store.inspect(group).await {
+        Ok(record) => Ok(record.counter.is_some().then_some(record)),
+        // Credentials may be limited to the names below the group's, and nobody can acquire a damaged lease.
+        Err(error) if matches!(error.kind(), StoreErrorKind::Denied | StoreErrorKind::Corrupt { .. }) => {
+            Ok(None)
+        }
+        Err(error) => Err(error),
     }
-    if replaces_lease {
-        tracing::warn!(
-            group = %names.group, %holder,
-            "the shards wait until the holder releases the lease with the group's name"
-        );
-        return;
+}
+
+/// Tells `group` when the lease with its name is first used.
+pub(super) async fn watch_for_first_use(store: StoreHandle, name: LeaseName, group: ActorRef<GroupMsg>) {
+    let mut watch = store.subscribe(Scope::Names(vec![name]));
+    loop {
+        if let WatchEvent::State(record) = watch.next().await
+            && record.counter.is_some()
+        {
+            let _ = group.cast(GroupMsg::NameUsed(Box::new(record)));
+            return;
+        }
     }
-    // A member of release 0.1.7 may hold the lease for the group. This replica does not, so a holder with its
-    // id is another program.
-    let Ok(roster) = store.candidates(&names.members).await else { return };
-    let is_member = roster.iter().any(|entry| entry.replica == *holder && Share::of(entry).is_some());
-    if !is_member || *holder == me {
+}
+
+/// Returns the replica that holds the lease alone, or is about to.
+pub(super) fn sole_holder(record: &LeaseRecord) -> Option<&ReplicaId> {
+    match &record.state {
+        LeaseState::Held { claim, .. } if !claim.replica.is_shared() => Some(&claim.replica),
+        LeaseState::Reserved { successor, .. } => Some(successor),
+        _ => None,
+    }
+}
+
+/// Says why no shards run, if `record` shows that the group hold has to wait.
+pub(super) fn warn_of_holder(record: &LeaseRecord) {
+    if let Some(holder) = sole_holder(record) {
         tracing::warn!(
-            group = %names.group, %holder,
-            "a lease with the group's name is held, and its holder runs alongside the shards; \
-             if the shards replace that lease, set `replacing_lease`, or `--replacing-lease`"
+            group = %record.name, %holder,
+            "the shards wait until the holder releases the lease with the group's name; \
+             if both are to work, rename one of them"
         );
     }
 }

@@ -228,7 +228,8 @@ async fn an_unfit_leader_that_cannot_dial_hands_over_through_a_slow_store() {
             .ttl(6 * TTL)
             .health(Health::new(own, |_| Box::pin(std::future::pending())));
         replicas.push((election.lead(obliging).await.unwrap(), sender, player));
-        sleep(30 * SECOND).await;
+        // An election first waits a second for the roster of a group with its name.
+        sleep(31 * SECOND).await;
     }
     replicas[0].1.send_replace(expired());
     sleep(90 * SECOND).await;

@@ -78,19 +78,28 @@ impl Workers {
 
 #[tokio::test(start_paused = true)]
 async fn a_rolling_deploy_and_its_rollback_never_run_both_forms() {
+    deploy_and_roll_back(true).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_rolling_deploy_and_its_rollback_need_no_setting() {
+    deploy_and_roll_back(false).await;
+}
+
+async fn deploy_and_roll_back(replaces: bool) {
     let stage = Stage::new();
     let workers = Workers::default();
     let leader = workers.elect(&stage.node("old-1").await).await;
     assert_eq!(workers.at_rest().await, [1, 0]);
     let _standby = workers.elect(&stage.node("old-2").await).await;
     let first = stage.node("new-1").await;
-    let _first = workers.join(&first, true).await;
+    let _first = workers.join(&first, replaces).await;
     assert_eq!(workers.at_rest().await, [1, 0]);
 
     let _ = leader.stop(10 * SECOND).await;
     assert_eq!(workers.at_rest().await, [0, 4]);
     let second = stage.node("new-2").await;
-    let _second = workers.join(&second, true).await;
+    let _second = workers.join(&second, replaces).await;
     assert_eq!(workers.at_rest().await, [0, 4]);
 
     // The member that began the term leaves, and then the last one.
@@ -300,18 +309,115 @@ async fn shards_wait_for_an_old_program_with_the_same_replica_id() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn without_the_setting_both_run_and_the_group_warns_of_a_holder_that_is_no_member() {
-    for id in ["new", "old"] {
-        let (lines, _guard) = Lines::capture();
+async fn named_partitions_wait_for_an_election_and_say_why() {
+    let (lines, _guard) = Lines::capture();
+    let stage = Stage::new();
+    let workers = Workers::default();
+    let old = workers.elect(&stage.node("old").await).await;
+    sleep(SECOND).await;
+    let (_names_tx, names) = tokio::sync::watch::channel(["north".to_owned()].into());
+    let recorded = workers.clone();
+    let group = stage.node("new").await.partitions("feeds", names);
+    let _new = group.lead(move |_, term| recorded.clone().work(SHARD, term)).await.unwrap();
+    assert_eq!(workers.at_rest().await, [1, 0]);
+    assert_eq!(lines.with("the shards wait").len(), 1);
+    let _ = old.stop(TTL).await;
+    assert_eq!(workers.at_rest().await, [0, 1]);
+}
+
+/// A lock checks nothing but its own lease, like an election of an earlier release.
+#[tokio::test(start_paused = true)]
+async fn the_store_refuses_a_lock_beside_shards_whose_name_was_ever_a_lease() {
+    let stage = Stage::new();
+    let workers = Workers::default();
+    let old = stage.node("old").await;
+    old.lease("feeds").acquire().await.unwrap().release().await.unwrap();
+    let shards = workers.join(&stage.node("new").await, false).await;
+    assert_eq!(workers.at_rest().await, [0, 4]);
+    assert!(old.lease("feeds").try_once().acquire().await.is_err_and(|error| error.is_busy()));
+    let _ = shards.stop(TTL).await;
+    old.lease("feeds").try_once().acquire().await.unwrap().release().await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_election_waits_for_shards_whose_name_was_never_a_lease_and_says_why() {
+    let (lines, _guard) = Lines::capture();
+    let stage = Stage::new();
+    let workers = Workers::default();
+    let shards = workers.join(&stage.node("old").await, false).await;
+    assert_eq!(workers.at_rest().await, [0, 4]);
+    let election = workers.elect(&stage.node("new").await).await;
+    assert_eq!(workers.at_rest().await, [0, 4]);
+    assert_eq!(lines.with("the election waits").len(), 1);
+    assert_eq!(workers.record().terms.len(), 4, "the shards were disturbed");
+    assert_eq!(stage.holder("feeds").await, None);
+
+    let _ = shards.stop(TTL).await;
+    assert_eq!(workers.at_rest().await, [1, 0]);
+    let _rolled_back = workers.join(&stage.node("old").await, false).await;
+    assert_eq!(workers.at_rest().await, [1, 0]);
+    let _ = election.stop(TTL).await;
+    assert_eq!(workers.at_rest().await, [0, 4]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_election_waits_for_the_shards_of_a_crashed_member_only_until_they_expire() {
+    let stage = Stage::new();
+    let workers = Workers::default();
+    let (node, faults, _) = stage.apart("old").await;
+    let _shards = workers.join(&node, false).await;
+    assert_eq!(workers.at_rest().await, [0, 4]);
+    let _election = workers.elect(&stage.node("new").await).await;
+    faults.everything(&Fault::Hang);
+    assert_eq!(workers.at_rest().await, [1, 0]);
+}
+
+/// A rolling deploy stops the old form only when the new one is ready.
+#[tokio::test(start_paused = true)]
+async fn an_election_that_waits_for_shards_warms_up() {
+    let stage = Stage::new();
+    let workers = Workers::default();
+    let _shards = workers.join(&stage.node("old").await, false).await;
+    let node = stage.node("new").await;
+    let recorded = workers.clone();
+    let election = node.election("feeds").warm_up(|| sleep(SECOND)).keep_warm(true);
+    let election = election.lead(move |term| recorded.clone().work(SINGLE, term)).await.unwrap();
+    tokio::time::timeout(2 * SECOND, election.warmed_up()).await.unwrap();
+    assert_eq!(workers.at_rest().await, [0, 4]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn one_form_works_whenever_the_other_starts() {
+    for delay in [0, 1, 299, 300, 301, 1000] {
         let stage = Stage::new();
         let workers = Workers::default();
-        let _old = workers.elect(&stage.node("old").await).await;
-        sleep(SECOND).await;
-        let _new = workers.join(&stage.node(id).await, false).await;
-        sleep(TTL).await;
-        assert_eq!(workers.record().counts, [1, 4]);
-        assert_eq!(lines.with("replacing_lease").len(), 1);
+        let (one, other) = (stage.node("one").await, stage.node("other").await);
+        let elect = async {
+            sleep(delay * MS).await;
+            workers.elect(&other).await
+        };
+        let _both = tokio::join!(workers.join(&one, false), elect);
+        let counts = workers.at_rest().await;
+        assert!(counts == [1, 0] || counts == [0, 4], "{counts:?} after {delay} ms");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn shards_give_way_to_the_first_lock_of_their_name_and_keep_later_ones_out() {
+    let (lines, _guard) = Lines::capture();
+    let stage = Stage::new();
+    let workers = Workers::default();
+    let _shards = workers.join(&stage.node("member").await, false).await;
+    assert_eq!(workers.at_rest().await, [0, 4]);
+    let other = stage.node("other").await;
+    let lock = other.lease("feeds").acquire().await.unwrap();
+    sleep(100 * MS).await;
+    assert_eq!(workers.record().counts, [0, 0]);
+    assert_eq!(workers.at_rest().await, [0, 0]);
+    assert_eq!(lines.with("the shards wait").len(), 1);
+    lock.release().await.unwrap();
+    assert_eq!(workers.at_rest().await, [0, 4]);
+    assert!(other.lease("feeds").try_once().acquire().await.is_err_and(|error| error.is_busy()));
 }
 
 #[tokio::test(start_paused = true)]
