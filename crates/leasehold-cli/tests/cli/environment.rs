@@ -1,20 +1,21 @@
 //! What the command finds in its environment, and the notes that terms leave each other.
 
-use crate::launch::{JOB, Running, Store, eventually, exits, output, runs};
+use crate::launch::{JOB, Running, Store, eventually, exits, nth_token, output, runs, with_tokens};
 use rustix::process::Signal;
 use std::{fs::File, path::PathBuf};
 
 #[test]
 fn the_command_knows_its_lease_and_nothing_of_an_outer_one() {
-    let store = Store::new();
+    let store = Store::counting();
     let mut command = store
         .run(&["--replica=me"], "env | grep ^LEASEHOLD_ | grep -v -e NOTE_OUT -e OUTER | sort; echo $OTHER");
     command.env("LEASEHOLD_NAME", "outer").env("LEASEHOLD_NOTE_IN", "/outer/note").env("LEASEHOLD_SLOT", "x");
     command.env("LEASEHOLD_FENCE", "99").env("OTHER", "kept");
     let (code, stdout, stderr) = output(&mut command);
     let url = store.url();
+    let token = nth_token(1);
     let expected = format!(
-        "LEASEHOLD_FENCE=1\nLEASEHOLD_NAME={JOB}\nLEASEHOLD_PREDECESSOR=none\n\
+        "LEASEHOLD_FENCE={token}\nLEASEHOLD_NAME={JOB}\nLEASEHOLD_PREDECESSOR=none\n\
          LEASEHOLD_PREDECESSOR_WORK=finished\nLEASEHOLD_REPLICA=me\n\
          LEASEHOLD_STORE={url}\nkept\n"
     );
@@ -37,14 +38,14 @@ fn a_run_in_a_run_is_a_replica_of_its_own() {
 
 #[test]
 fn each_term_has_a_higher_fence_and_knows_how_the_one_before_ended() {
-    let store = Store::new();
+    let store = Store::counting();
     let tells = "echo $LEASEHOLD_FENCE $LEASEHOLD_PREDECESSOR $LEASEHOLD_PREDECESSOR_WORK; exit $0";
     let told = |status: &str| output(store.run(&[], tells).arg(status)).1;
-    assert_eq!(told("0"), "1 none finished\n");
-    assert_eq!(told("3"), "2 released finished\n");
+    assert_eq!(told("0"), with_tokens("#1 none finished\n"));
+    assert_eq!(told("3"), with_tokens("#2 released finished\n"));
     assert_eq!(output(&mut store.command("run job -- /no/such/program")).0, 127);
-    assert_eq!(told("0"), "4 released failed\n", "whoever did not begin changed nothing");
-    assert_eq!(told("0"), "5 released finished\n");
+    assert_eq!(told("0"), with_tokens("#4 released failed\n"), "whoever did not begin changed nothing");
+    assert_eq!(told("0"), with_tokens("#5 released finished\n"));
 }
 
 #[test]

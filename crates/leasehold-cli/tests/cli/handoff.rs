@@ -1,6 +1,6 @@
 //! `handoff`, and what a leader does when it is asked to go.
 
-use crate::launch::{JOB, Running, Store, eventually, json_lines, output};
+use crate::launch::{JOB, Running, Store, eventually, json_lines, nth_token, output, with_tokens};
 use leasehold::{
     BoxError, Node, Notice, Worker,
     ractor::{Actor, ActorRef},
@@ -23,7 +23,7 @@ fn replica(store: &Store, id: &str) -> Running {
 /// Replica `one`, once it leads.
 fn leader(store: &Store) -> Running {
     let one = replica(store, "one");
-    one.expect_line("leads 1 after none");
+    one.expect_line(&with_tokens("leads #1 after none"));
     one
 }
 
@@ -34,7 +34,7 @@ fn in_line(store: &Store, replicas: &[&str]) {
 
 #[test]
 fn a_leader_hands_over_on_request_and_each_step_is_printed() {
-    let store = Store::new();
+    let store = Store::counting();
     let mut one = leader(&store);
     // The watch subscribes to the leader's steps by a message, which must be sent before the handoff.
     store.pause(&one);
@@ -49,11 +49,11 @@ fn a_leader_hands_over_on_request_and_each_step_is_printed() {
     let told = json_lines(&told);
     assert_eq!(Vec::from_iter(told.iter().map(|news| &news["step"])), STEPS);
     let done = told.last().unwrap();
-    assert_eq!((&done["to"], &done["fence"]), (&json!("two"), &json!(2)));
+    assert_eq!((&done["to"], &done["fence"]), (&json!("two"), &json!(nth_token(2))));
     assert_eq!(done["outcome"], "handed-over");
     assert!(done["gap_us"].is_u64(), "{done}");
     one.expect_line("bye");
-    two.expect_line("leads 2 after handed-off from one");
+    two.expect_line(&with_tokens("leads #2 after handed-off from one"));
     shows_the_handoff(&watch);
     let events =
         |id| Vec::from_iter(store.events(id).into_iter().filter(|event| event["event"] == "handoff"));
@@ -70,13 +70,13 @@ fn a_leader_hands_over_on_request_and_each_step_is_printed() {
     let (status, told, _) = output(&mut store.leasehold(["handoff", JOB, "--to=one"]));
     assert_eq!(status, 0, "{told}");
     assert!(told.contains("two was asked to hand over job") && told.contains("one is ready"), "{told}");
-    assert!(told.contains("one leads under fence 3; no replica led for "), "{told}");
-    one.expect_line("leads 3 after handed-off from two");
+    assert!(told.contains(&with_tokens("one leads under fence #3; no replica led for ")), "{told}");
+    one.expect_line(&with_tokens("leads #3 after handed-off from two"));
     // A leader that is told to end hands over first.
     in_line(&store, &["two"]);
     one.stop();
     two.expect_line("bye");
-    two.expect_line("leads 4 after handed-off from one");
+    two.expect_line(&with_tokens("leads #4 after handed-off from one"));
     two.stop();
     assert_eq!(store.status()["state"], "vacant");
 }
@@ -94,7 +94,10 @@ fn shows_the_handoff(watch: &Running) {
     }
     assert_eq!(Vec::from_iter(steps.iter().map(|step| &step["step"])), STEPS);
     for step in &steps {
-        assert!(step["replica"] == "one" && step["fence"] == 1 && step["id"] == steps[0]["id"], "{step}");
+        assert!(
+            step["replica"] == "one" && step["fence"] == nth_token(1) && step["id"] == steps[0]["id"],
+            "{step}"
+        );
     }
     assert_eq!([&steps[1]["to"], &terms[0]["replica"]], ["two"; 2]);
     assert!(steps[6]["gap_us"].is_u64(), "{steps:?}");
@@ -102,7 +105,7 @@ fn shows_the_handoff(watch: &Running) {
 
 #[test]
 fn an_impossible_handoff_is_reported_and_the_leader_stays() {
-    let store = Store::new();
+    let store = Store::counting();
     let handoff = |args: &[&str]| output(&mut store.leasehold([&["handoff", JOB], args].concat()));
     let (status, told, said) = handoff(&[]);
     assert_eq!((status, told.as_str()), (79, ""));
@@ -120,7 +123,7 @@ fn an_impossible_handoff_is_reported_and_the_leader_stays() {
         assert_eq!((status, said.as_str()), (78, ""), "{args:?}: {told}");
         assert!(told.contains("one still leads: ") && told.contains(why), "{args:?}: {told}");
     }
-    assert_eq!(store.status()["fence"], 1);
+    assert_eq!(store.status()["fence"], nth_token(1));
     assert_eq!(outcome(&["--json"]), "kept");
     // A lease of `run` cannot be handed over.
     let _once = Running::until(store.with_script(&["run", "once"], &[], "echo up; exec sleep 100"), "up");
@@ -132,19 +135,22 @@ fn an_impossible_handoff_is_reported_and_the_leader_stays() {
 /// If the leader does not answer, here because it is stopped, the record decides.
 #[test]
 fn a_leader_that_does_not_answer_is_not_waited_for_longer_than_it_could_take() {
-    let store = Store::new();
+    let store = Store::counting();
     let (one, _two) = (leader(&store), replica(&store, "two"));
     in_line(&store, &["two"]);
     store.pause(&one);
     let (status, _, said) = output(&mut store.leasehold(["handoff", JOB, "--within=1s"]));
     assert_eq!(status, 78, "{said}");
-    assert!(said.contains("according to the store, one leads under fence 1; it did not answer"), "{said}");
+    assert!(
+        said.contains(&with_tokens("according to the store, one leads under fence #1; it did not answer")),
+        "{said}"
+    );
     one.signal(Signal::CONT);
 }
 
 #[test]
 fn a_takeover_is_not_reported_as_a_handoff() {
-    let store = Store::new();
+    let store = Store::counting();
     let stubborn = "trap '' TERM; echo leads; exec sleep 100";
     let one =
         Running::until(store.elect(&["--replica=one", "--grace=20s", "--crash-witness"], stubborn), "leads");
@@ -154,9 +160,12 @@ fn a_takeover_is_not_reported_as_a_handoff() {
     let mut told = std::iter::repeat_with(|| json_lines(&handoff.line()).remove(0));
     told.find(|news| news["step"] == "quiescing");
     one.signal(Signal::KILL);
-    two.expect_line("leads 2 after crashed");
+    two.expect_line(&with_tokens("leads #2 after crashed"));
     let last = told.find(|news| news["outcome"].is_string()).unwrap();
-    assert!(last["outcome"] == "taken-over" && last["to"] == "two" && last["fence"] == 2, "{last}");
+    assert!(
+        last["outcome"] == "taken-over" && last["to"] == "two" && last["fence"] == nth_token(2),
+        "{last}"
+    );
     assert_eq!(handoff.code(), 79);
 }
 
@@ -180,7 +189,7 @@ impl Worker for Refused {
 
 /// The status and the output of a handoff to such an actor.
 async fn hand_off_to_refused(after: Duration, options: &'static [&str]) -> (i32, String) {
-    let store = Store::new();
+    let store = tokio::task::spawn_blocking(Store::counting).await.unwrap();
     let _one = leader(&store);
     let node = Node::builder(leasehold::connect(&store.url()).await.unwrap()).replica("two");
     let _two =

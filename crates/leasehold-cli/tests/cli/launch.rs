@@ -97,9 +97,32 @@ pub struct Store {
 /// The lease of most tests.
 pub const JOB: &str = "job";
 
+/// Returns the token of a lease's term with this number, from 1, on a [`Store::counting`].
+pub const fn nth_token(number: u64) -> u64 {
+    5_000_000_000_000 + number
+}
+
+/// Replaces `#1` to `#9` by the [`nth_token`].
+pub fn with_tokens(text: &str) -> String {
+    (1..=9).fold(text.to_owned(), |text, n| text.replace(&format!("#{n}"), &nth_token(n).to_string()))
+}
+
 impl Store {
     pub fn new() -> Self {
         Self { dir: tempfile::tempdir().unwrap() }
+    }
+
+    /// A store whose floor is ahead of the clock, so that a token shows how many terms its lease has had.
+    pub fn counting() -> Self {
+        let store = Self::new();
+        drop(block_on(SqliteStore::open(&store.url())).unwrap());
+        let floor = format!(
+            r#"INSERT INTO entry (collection, name, item, value)
+               VALUES ('fence', 'leasehold', 'forgotten-names', '{{"v":1,"floor":{}}}'); COMMIT"#,
+            nth_token(0)
+        );
+        store.lock().execute_batch(&floor).unwrap();
+        store
     }
 
     pub fn path(&self, name: &str) -> PathBuf {

@@ -1,19 +1,21 @@
 //! The lease is lost, or given up, while the command runs (B121).
 
-use crate::launch::{Running, Store, output, state};
+use crate::launch::{Running, Store, output, state, with_tokens};
 use rustix::process::Signal;
 
 #[test]
 fn an_election_goes_on_after_a_loss_and_after_the_command_has_ended() {
-    let store = Store::new();
+    let store = Store::counting();
     let mut running = Running::start(store.elect(
         &[],
-        "echo $LEASEHOLD_FENCE $LEASEHOLD_PREDECESSOR; test $LEASEHOLD_FENCE -ne 1 && exec sleep 100",
+        &with_tokens(
+            "echo $LEASEHOLD_FENCE $LEASEHOLD_PREDECESSOR; test $LEASEHOLD_FENCE -ne #1 && exec sleep 100",
+        ),
     ));
-    running.expect_line("1 none");
-    running.expect_line("2 released");
+    running.expect_line(&with_tokens("#1 none"));
+    running.expect_line(&with_tokens("#2 released"));
     store.ok("release job --force --reason=test");
-    running.expect_line("3 forced");
+    running.expect_line(&with_tokens("#3 forced"));
     running.stop();
     let said = running.stderr();
     assert!(said.contains("ended with status 1"), "{said}");
@@ -111,13 +113,13 @@ mod real_deadline {
 
     #[test]
     fn a_good_check_is_repeated_under_the_same_term() {
-        let store = Store::new();
+        let store = Store::counting();
         // `cat` would hang if it had the command's input.
         let options = ["--ttl=15s", "--health-cmd=echo $LEASEHOLD_FENCE >> checks; cat"];
         let mut running = Running::with_input(store.run(&options, "read end; exit 5"));
         eventually("three checks have run", || store.lines("checks").len() >= 3);
         running.close_stdin();
         assert_eq!(running.code(), 5);
-        assert!(store.lines("checks").iter().all(|fence| fence == "1"));
+        assert!(store.lines("checks").iter().all(|fence| *fence == super::with_tokens("#1")));
     }
 }

@@ -1,6 +1,6 @@
 //! The wrapper is killed (B122, B125).
 
-use crate::launch::{Running, Store, eventually, output, runs, state};
+use crate::launch::{Running, Store, eventually, output, runs, state, with_tokens};
 use rustix::process::{Signal, kill_process};
 
 /// The parent-death signal reaches only the command, and the guard kills the rest.
@@ -41,8 +41,8 @@ fn the_guard_exits_with_its_wrapper_and_ignores_signals() {
 /// B122, B125: the next term learns of the crash.
 #[test]
 fn the_lease_is_free_at_once_with_a_crash_witness_and_otherwise_after_the_ttl() {
-    for (options, next) in [(&["--ttl=1h", "--crash-witness"][..], "crashed 2\n"), (&[], "expired 2\n")] {
-        let store = Store::new();
+    for (options, next) in [(&["--ttl=1h", "--crash-witness"][..], "crashed #2\n"), (&[], "expired #2\n")] {
+        let store = Store::counting();
         let mut first = Running::until(store.run(options, "echo up; exec sleep 100"), "up");
         first.signal(Signal::KILL);
         first.wait();
@@ -51,6 +51,6 @@ fn the_lease_is_free_at_once_with_a_crash_witness_and_otherwise_after_the_ttl() 
             store.expire();
         }
         let mut second = Running::start(store.run(&[], "echo $LEASEHOLD_PREDECESSOR $LEASEHOLD_FENCE"));
-        assert_eq!((second.code(), &*second.stdout()), (0, next));
+        assert_eq!((second.code(), second.stdout()), (0, with_tokens(next)));
     }
 }

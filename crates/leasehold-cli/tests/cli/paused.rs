@@ -64,7 +64,7 @@ fn a_command_that_its_guard_killed_has_lost_its_lease() {
 
 mod real_deadline {
     use crate::{
-        launch::{Running, Store, eventually, output, runs, state},
+        launch::{Running, Store, eventually, nth_token, output, runs, state, with_tokens},
         streams::full_pipe,
         terminal,
     };
@@ -86,7 +86,7 @@ mod real_deadline {
     /// When the wrapper wakes, it also takes nothing from a later holder.
     #[test]
     fn no_work_is_left_beside_the_next_holder() {
-        let store = Store::new();
+        let store = Store::counting();
         let script = "trap '' TERM; work() { while :; do echo first >> log; sleep 0.2; done; }; work & echo $$; echo $!; work";
         // The guard has a tenth of the ttl to kill before the next grant.
         let mut paused = Running::start(store.run(&["--ttl=30s"], script));
@@ -98,33 +98,34 @@ mod real_deadline {
         let mut next = Running::start(store.run(&[], script));
         eventually("the group dies", || !group.into_iter().any(runs));
         assert_eq!(state(paused.pid()), Some('T'), "the guard has killed it");
-        next.expect_line("expired 2");
+        next.expect_line(&with_tokens("expired #2"));
         assert_eq!(next.code(), 0);
         assert_eq!(store.lines("log").last().unwrap(), "second");
 
-        let _holder = Running::until(store.run(&[], "echo $LEASEHOLD_FENCE; exec sleep 100"), "3");
+        let _holder =
+            Running::until(store.run(&[], "echo $LEASEHOLD_FENCE; exec sleep 100"), &with_tokens("#3"));
         paused.signal(Signal::CONT);
         assert_eq!(paused.code(), 76);
         assert_eq!(test_kill_process_group(group[0]), Err(Errno::SRCH), "reaped to the last process");
         let status = store.status();
-        assert_eq!((&status["state"], &status["fence"]), (&"held".into(), &3.into()));
+        assert_eq!((&status["state"], &status["fence"]), (&"held".into(), &nth_token(3).into()));
     }
 
     #[test]
     fn each_term_of_an_election_has_a_guard() {
-        let store = Store::new();
+        let store = Store::counting();
         // The second term outlasts its first deadline.
-        let script = format!(
-            "echo $LEASEHOLD_FENCE; case $LEASEHOLD_FENCE in 1) exit;; 2) {OUTLASTS}; echo $$;; esac; exec sleep 100"
-        );
-        let mut running = Running::until(store.elect(&SHORT, &script), "1");
-        running.expect_line("2");
+        let script = with_tokens(&format!(
+            "echo $LEASEHOLD_FENCE; case $LEASEHOLD_FENCE in #1) exit;; #2) {OUTLASTS}; echo $$;; esac; exec sleep 100"
+        ));
+        let mut running = Running::until(store.elect(&SHORT, &script), &with_tokens("#1"));
+        running.expect_line(&with_tokens("#2"));
         let command = running.pid_line();
         store.pause(&running);
         eventually("the second term's command dies", || !runs(command));
         assert_eq!(state(running.pid()), Some('T'));
         running.signal(Signal::CONT);
-        running.expect_line("3");
+        running.expect_line(&with_tokens("#3"));
         assert_eq!(state(command), None, "reaped");
         running.stop();
     }

@@ -1,6 +1,6 @@
 //! `fence raise`.
 
-use crate::launch::{Running, Store, exits, on, status, succeeds};
+use crate::launch::{Running, Store, exits, nth_token, on, status, succeeds, with_tokens};
 
 /// Above the tokens of stores that follow their clock.
 const HIGH: u64 = 5_000_000_000_000;
@@ -34,21 +34,21 @@ fn a_token_is_raised_in_a_file_that_does_not_exist_yet() {
 #[test]
 fn a_token_that_is_high_enough_is_neither_lowered_nor_forced() {
     let store = Store::new();
-    store.ok("fence raise job 7");
+    store.ok(&with_tokens("fence raise job #7"));
     let _holder = store.holder(&[]);
-    for token in [1, 8] {
+    for token in [1, nth_token(8)] {
         assert!(store.ok(&format!("fence raise job {token} --force")).contains("unchanged"));
     }
     let status = store.status();
-    assert!(status["fence"] == 8 && status["state"] == "held", "{status}");
+    assert!(status["fence"] == nth_token(8) && status["state"] == "held", "{status}");
 }
 
 #[test]
 fn an_implausible_jump_is_refused() {
-    let store = Store::new();
+    let store = Store::counting();
     store.ok("run job -- true");
     exits(&mut store.command("fence raise job 17672256000000"), 64, "implausibly");
-    assert_eq!(store.status()["fence"], 1);
+    assert_eq!(store.status()["fence"], nth_token(1));
 }
 
 #[test]
@@ -57,26 +57,26 @@ fn an_expired_term_stays_the_predecessor() {
     let holder = store.holder(&[]);
     store.pause(&holder);
     store.expire();
-    store.ok("fence raise job 7");
+    store.ok(&with_tokens("fence raise job #7"));
     let next = succeeds(&mut store.run(&[], "echo $LEASEHOLD_FENCE $LEASEHOLD_PREDECESSOR"));
-    assert_eq!(next, "8 expired\n");
+    assert_eq!(next, with_tokens("#8 expired\n"));
 }
 
 #[test]
 fn the_shards_of_a_group_are_raised_before_its_start_and_while_it_runs() {
     let store = Store::new();
-    store.ok("fence raise job 100 --shards=2");
+    store.ok(&with_tokens("fence raise job #1 --shards=2"));
     let group = store.elect(&["--shards=2", "--settle=1ms"], "echo $LEASEHOLD_FENCE; exec sleep 1000");
     let group = Running::start(group);
-    assert_eq!([group.line(), group.line()], ["101", "101"]);
-    store.ok("fence raise job 200 --force");
-    assert_eq!([group.line(), group.line()], ["201", "201"]);
+    assert_eq!([group.line(), group.line()], ["#2"; 2].map(with_tokens));
+    store.ok(&with_tokens("fence raise job #5 --force"));
+    assert_eq!([group.line(), group.line()], ["#6"; 2].map(with_tokens));
 }
 
 #[test]
 fn the_name_of_a_semaphore_stands_for_its_places() {
     let store = Store::new();
     store.ok("run job --limit=1 -- true");
-    store.ok("fence raise job 7");
-    assert_eq!(succeeds(&mut store.run(&["--limit=1"], "echo $LEASEHOLD_FENCE")), "8\n");
+    store.ok(&with_tokens("fence raise job #7"));
+    assert_eq!(succeeds(&mut store.run(&["--limit=1"], "echo $LEASEHOLD_FENCE")), with_tokens("#8\n"));
 }

@@ -6,7 +6,8 @@ mod operating;
 
 use crate::{
     launch::{
-        JOB, Running, Store, eventually, exits, json_lines, leasehold, output, program, succeeds, with_env_of,
+        JOB, Running, Store, eventually, exits, json_lines, leasehold, output, program, succeeds,
+        with_env_of, with_tokens,
     },
     pty::Pty,
 };
@@ -120,14 +121,14 @@ const TWO_O_CLOCK: &str = "2026-03-01T02:00Z";
 
 #[test]
 fn of_many_hosts_whose_cron_starts_a_job_one_runs_it() {
-    let store = Store::new();
+    let store = Store::counting();
     let hosts: Vec<_> = (0..4)
         .map(|_| Running::start(store.slot(TWO_O_CLOCK, &[], &format!("{NOTE_SLOT}; sleep 0.3"))))
         .collect();
     for mut host in hosts {
         assert_eq!(host.code(), 0, "{}", host.stderr());
     }
-    assert_eq!(store.lines("runs"), ["2026-03-01T02:00:00Z 1 1"]);
+    assert_eq!(store.lines("runs"), [with_tokens("2026-03-01T02:00:00Z 1 #1")]);
     // A host whose clock is behind, or that was asleep; and an older slot.
     for at in [TWO_O_CLOCK, "2026-02-28T02:00Z"] {
         assert_eq!(output(&mut store.slot(at, &[], "exit 9")).0, 0);

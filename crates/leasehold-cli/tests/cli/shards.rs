@@ -1,6 +1,6 @@
 //! `elect --shards`, and groups and semaphores in `status`.
 
-use crate::launch::{Running, Store, eventually, exits, output, succeeds};
+use crate::launch::{Running, Store, eventually, exits, output, succeeds, with_tokens};
 use rustix::process::Signal;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
@@ -97,8 +97,7 @@ fn shards_that_replace_a_lease_begin_after_its_command_and_end_before_the_next()
     };
     let single = |id| store.elect(&["--replica", id, "--grace=10s"], &script("single"));
     let mut old = Running::until(single("old"), "runs");
-    let mut new =
-        Running::start(store.elect(&["--shards=1", "--replacing-lease", "--grace=10s"], &script("shard")));
+    let mut new = Running::start(store.elect(&["--shards=1", "--grace=10s"], &script("shard")));
     eventually("it has joined", || table(&store).iter().any(|line| line.contains(" draining ")));
     old.stop();
     new.expect_line("runs");
@@ -138,11 +137,11 @@ fn status_shows_partitions_and_those_that_fail() {
 
 #[test]
 fn a_limit_lets_so_many_commands_run_and_a_killed_one_frees_its_place() {
-    let store = Store::new();
+    let store = Store::counting();
     let tells = "echo $LEASEHOLD_PLACE $LEASEHOLD_NAME $LEASEHOLD_FENCE; exec sleep 600";
     let run = |id| store.run(&["--limit=2", "--crash-witness", "--replica", id], tells);
-    let _first = Running::until(run("a"), "0 job/place/0 1");
-    let second = Running::until(run("b"), "1 job/place/1 1");
+    let _first = Running::until(run("a"), &with_tokens("0 job/place/0 #1"));
+    let second = Running::until(run("b"), &with_tokens("1 job/place/1 #1"));
     exits(&mut store.run(&["--limit=2", "--try"], "echo ran"), 75, "");
     let third = Running::start(run("c"));
     eventually("one waits", || store.status()["waiters"] == json!([{"replica": "c", "priority": 0}]));
@@ -151,5 +150,5 @@ fn a_limit_lets_so_many_commands_run_and_a_killed_one_frees_its_place() {
     assert_eq!(table[3..], ["job waiting c - - -"]);
     assert!(table[1].starts_with("job held a ") && table[2].starts_with("job held b "), "{table:?}");
     drop(second);
-    third.expect_line("1 job/place/1 2");
+    third.expect_line(&with_tokens("1 job/place/1 #2"));
 }

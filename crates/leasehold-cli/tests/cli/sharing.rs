@@ -2,7 +2,7 @@
 
 use crate::launch::{
     JOB, Running, Store, block_on, eventually, exits, json_lines, output, program, status, succeeds,
-    with_env_of,
+    with_env_of, with_tokens,
 };
 use leasehold_testkit::{conformance::won, steps::request};
 use rustix::process::Signal;
@@ -12,11 +12,11 @@ use std::{fs, path::Path, process::Command};
 const PROGRAM: &str = env!("CARGO_BIN_EXE_leasehold");
 const UNTIL_END_OF_INPUT: &str = "echo $LEASEHOLD_FENCE; cat";
 
-/// Starts a script that first prints this token.
+/// Starts a script that first prints this token, as [`with_tokens`] takes it.
 #[track_caller]
 fn started(command: Command, fence: &str) -> Running {
     let running = Running::with_input(command);
-    running.expect_line(fence);
+    running.expect_line(&with_tokens(fence));
     running
 }
 
@@ -28,10 +28,10 @@ fn finish(mut running: Running) {
 
 #[test]
 fn sharers_run_together_and_wait_in_one_order_with_a_writer_as_status_shows() {
-    let store = Store::new();
+    let store = Store::counting();
     let sharer = |replica| store.run(&["--shared", "--replica", replica], UNTIL_END_OF_INPUT);
-    let first = started(sharer("a"), "1");
-    let second = started(sharer("b"), "1");
+    let first = started(sharer("a"), "#1");
+    let second = started(sharer("b"), "#1");
     let writer = Running::with_input(store.run(&["--replica=w"], UNTIL_END_OF_INPUT));
     store.wait_for_candidates(1);
     exits(&mut store.run(&["--shared", "--try"], "echo ran"), 75, "");
@@ -54,16 +54,16 @@ fn sharers_run_together_and_wait_in_one_order_with_a_writer_as_status_shows() {
     finish(first);
     assert_eq!(store.status()["shared"]["seats"], json!(["b"]), "I29");
     finish(second);
-    writer.expect_line("2");
+    writer.expect_line(&with_tokens("#2"));
     assert_eq!(store.status().get("shared"), None);
     finish(writer);
-    late.expect_line("3");
+    late.expect_line(&with_tokens("#3"));
 }
 
 #[test]
 fn a_nested_wait_against_the_order_of_names_warns() {
-    let store = Store::new();
-    let _holder = started(store.run(&[], UNTIL_END_OF_INPUT), "1");
+    let store = Store::counting();
+    let _holder = started(store.run(&[], UNTIL_END_OF_INPUT), "#1");
     let mut nested = store.leasehold([
         "run",
         "maintenance",
@@ -120,16 +120,21 @@ fn the_variables_describe_the_nearest_hold() {
     let script = "echo ${LEASEHOLD_SHARED-no} ${LEASEHOLD_FENCES-no} ${LEASEHOLD_NOTE_OUT+note}";
     for (line, expected) in [
         ("run a --shared", "1 no"),
-        ("run b --and-shared=a --and=\"", r#"no {"\"":1,"a":2,"b":1} note"#),
-        ("run a --shared --and=a", r#"no {"a":2} note"#),
+        ("run b --and-shared=a --and=\"", r#"no {"\"":#1,"a":#2,"b":#1} note"#),
+        ("run a --shared --and=a", r#"no {"a":#2} note"#),
         ("run a --shared --and=b -- L run c --ttl=180s", "no no note"),
-        ("run a --shared --and=b -- L fence check door 1 --lease=b", r#"no {"a":2,"b":1}"#),
-        ("run a --and-shared=b -- L fence check door 1 --lease=b", r#"1 {"a":2,"b":1} note"#),
+        ("run a --shared --and=b -- L fence check door #1 --lease=b", r#"no {"a":#2,"b":#1}"#),
+        ("run a --and-shared=b -- L fence check door #1 --lease=b", r#"1 {"a":#2,"b":#1} note"#),
     ] {
-        let store = Store::new();
+        let store = Store::counting();
         store.ok("run a -- true");
+        let line = with_tokens(line);
         let words = Vec::from_iter(line.split(' ').map(|word| if word == "L" { PROGRAM } else { word }));
-        assert_eq!(succeeds(&mut store.with_script(&words, &[], script)).trim(), expected, "{line}");
+        assert_eq!(
+            succeeds(&mut store.with_script(&words, &[], script)).trim(),
+            with_tokens(expected),
+            "{line}"
+        );
     }
 }
 
@@ -206,28 +211,32 @@ fn a_shared_term_is_not_handed_over() {
 
 #[test]
 fn sharers_pass_a_gate_together_but_never_beside_a_writer() {
-    let store = Store::new();
+    let store = Store::counting();
     let gate = |fence, options: &[&str]| {
-        store.with_script(&["fence", "check", "repo", fence, "--lease=job"], options, UNTIL_END_OF_INPUT)
+        store.with_script(
+            &["fence", "check", "repo", &with_tokens(fence), "--lease=job"],
+            options,
+            UNTIL_END_OF_INPUT,
+        )
     };
     store.ok("run job -- true");
-    let former_writer = started(gate("1", &[]), "1");
-    let sharer = started(store.run(&["--shared"], UNTIL_END_OF_INPUT), "2");
-    exits(&mut gate("2", &["--try"]), 75, "held by another command");
-    exits(&mut gate("2", &["--wait=300ms"]), 75, "held by another command");
-    let waiting = Running::with_input(gate("2", &[]));
+    let former_writer = started(gate("#1", &[]), "#1");
+    let sharer = started(store.run(&["--shared"], UNTIL_END_OF_INPUT), "#2");
+    exits(&mut gate("#2", &["--try"]), 75, "held by another command");
+    exits(&mut gate("#2", &["--wait=300ms"]), 75, "held by another command");
+    let waiting = Running::with_input(gate("#2", &[]));
     finish(former_writer);
-    waiting.expect_line("2");
+    waiting.expect_line(&with_tokens("#2"));
     finish(waiting);
 
-    let readers = [&[][..], &["--try"], &[]].map(|options| started(gate("2", options), "2"));
+    let readers = [&[][..], &["--try"], &[]].map(|options| started(gate("#2", options), "#2"));
     finish(sharer);
     store.ok("run job -- true");
     for reader in readers {
-        exits(&mut gate("3", &["--try"]), 75, "held by another command");
+        exits(&mut gate("#3", &["--try"]), 75, "held by another command");
         finish(reader);
     }
-    succeeds(&mut gate("3", &["--try"]));
+    succeeds(&mut gate("#3", &["--try"]));
 }
 
 #[test]
@@ -238,14 +247,14 @@ fn a_paused_sharer_and_a_paused_writer_are_refused_by_a_fenced_resource() {
     let shared: &[&str] = &["--shared"];
     let exclusive: &[&str] = &[];
     for (former, next) in [(shared, exclusive), (exclusive, shared)] {
-        let store = Store::new();
-        let mut paused = started(store.run(former, &script), "1");
+        let store = Store::counting();
+        let mut paused = started(store.run(former, &script), "#1");
         store.pause(&paused);
         store.expire();
-        assert_eq!(succeeds(&mut store.run(next, &script)), "2\n0\n");
+        assert_eq!(succeeds(&mut store.run(next, &script)), with_tokens("#2\n0\n"));
         paused.close_stdin();
         paused.expect_line("77");
-        assert_eq!(store.lines("used"), ["2"]);
+        assert_eq!(store.lines("used"), [with_tokens("#2")]);
         paused.signal(Signal::CONT);
         assert_eq!(paused.code(), 76);
     }
@@ -282,9 +291,13 @@ mod real_deadline {
 
     #[test]
     fn a_forced_release_ends_all_sharers_at_their_next_renewal() {
-        let store = Store::new();
+        let store = Store::counting();
         let sharers = [(); 2].map(|()| store.holder(&["--shared", "--ttl=10s"]));
-        assert!(store.ok("release job --force --reason=test").contains("the shared term under fence 1"));
+        assert!(
+            store
+                .ok("release job --force --reason=test")
+                .contains(&super::with_tokens("the shared term under fence #1"))
+        );
         for mut sharer in sharers {
             assert_eq!(sharer.code(), 76);
         }
@@ -319,9 +332,9 @@ mod real_deadline {
 
 #[test]
 fn status_marks_a_seat_that_has_not_written_within_its_ttl() {
-    let store = Store::new();
-    let _living = started(store.run(&["--shared", "--replica=a", "--ttl=1h"], UNTIL_END_OF_INPUT), "1");
-    let paused = started(store.run(&["--shared", "--replica=b", "--ttl=4s"], UNTIL_END_OF_INPUT), "1");
+    let store = Store::counting();
+    let _living = started(store.run(&["--shared", "--replica=a", "--ttl=1h"], UNTIL_END_OF_INPUT), "#1");
+    let paused = started(store.run(&["--shared", "--replica=b", "--ttl=4s"], UNTIL_END_OF_INPUT), "#1");
     store.pause(&paused);
     eventually("the seat is overdue", || store.status()["shared"]["overdue"] == json!(["b"]));
     assert!(store.ok("status").contains("  a, b (overdue)  "));

@@ -1,6 +1,6 @@
 //! Exit statuses of the command, as they pass through (B124).
 
-use crate::launch::{JOB, Running, Store, exits, output};
+use crate::launch::{JOB, Running, Store, exits, output, with_tokens};
 use std::fs;
 
 #[test]
@@ -25,7 +25,7 @@ fn the_status_of_the_command_is_passed_on() {
 
 #[test]
 fn a_lease_that_another_replica_holds_is_status_75_or_what_was_asked_for() {
-    let store = Store::new();
+    let store = Store::counting();
     let _holder = store.holder(&["--replica=first"]);
     // A wait must last until the store's first answer, or its status is that of an unreachable store.
     let callers = [
@@ -45,7 +45,7 @@ fn a_lease_that_another_replica_holds_is_status_75_or_what_was_asked_for() {
         match options[0] {
             // This is normal on all but one host, so it must not cause a mail from cron.
             "--try" => assert_eq!(said, ""),
-            _ => assert!(said.contains("first") && said.contains("fence 1"), "{said}"),
+            _ => assert!(said.contains("first") && said.contains(&with_tokens("fence #1")), "{said}"),
         }
     }
 }

@@ -1,7 +1,7 @@
 //! The wrapper at a terminal, with and without a shell above it.
 
 use crate::{
-    launch::{Running, Store, eventually, in_shell, line, program, runs, state, with_env_of},
+    launch::{Running, Store, eventually, in_shell, line, program, runs, state, with_env_of, with_tokens},
     pty::Pty,
 };
 use rustix::process::{Pid, Signal, kill_process};
@@ -116,7 +116,7 @@ fn ctrl_z_gives_the_shell_back_and_fg_goes_on() {
 #[test]
 fn ctrl_z_stops_a_wrapper_that_waits_only_below_a_shell_and_it_goes_on_waiting() {
     for has_shell in [true, false] {
-        let store = Store::new();
+        let store = Store::counting();
         let mut holder = store.holder(&["--replica=holder"]);
         let wrapper = store.run(&[], "echo \"[$LEASEHOLD_FENCE]\"");
         let mut pty = if has_shell { typed(&wrapper) } else { Pty::start(&wrapper) };
@@ -131,7 +131,7 @@ fn ctrl_z_stops_a_wrapper_that_waits_only_below_a_shell_and_it_goes_on_waiting()
         }
         holder.signal(Signal::TERM);
         holder.wait();
-        pty.expect("[2]");
+        pty.expect(&with_tokens("[#2]"));
     }
 }
 

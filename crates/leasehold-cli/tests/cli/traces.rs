@@ -1,6 +1,6 @@
 //! What a collector receives of a run (B118). A broken collector costs only its data.
 
-use crate::launch::{JOB, Running, Store, closed_port, exits, output};
+use crate::launch::{JOB, Running, Store, closed_port, exits, output, with_tokens};
 use leasehold_testkit::{
     collector::{Collector, Span},
     server::free_port,
@@ -340,13 +340,13 @@ fn the_variables_of_the_standard_hold() {
 /// Only the store reports a refusal, so that it is counted once.
 #[test]
 fn a_refusal_is_never_counted_twice() {
-    let (store, collector) = (Store::new(), Collector::start().unwrap());
+    let (store, collector) = (Store::counting(), Collector::start().unwrap());
     for _ in 0..2 {
         assert_eq!(output(&mut store.run(&[], "true")).0, 0);
     }
-    let check = |fence| store.leasehold(["fence", "check", "ledger", fence, "--lease", JOB]);
-    assert_eq!(output(&mut check("2")).0, 0);
-    let mut stale = traced(check("1"), &collector);
+    let check = |fence| store.leasehold(["fence", "check", "ledger", &with_tokens(fence), "--lease", JOB]);
+    assert_eq!(output(&mut check("#2")).0, 0);
+    let mut stale = traced(check("#1"), &collector);
     assert_eq!(output(&mut stale).0, 77);
     let points = collector.points();
     let refusals = points.iter().filter(|point| point.name == "leasehold.fence.refusals");

@@ -48,7 +48,7 @@ fn whatever_is_wrong_with_the_command_line_is_status_64_and_nothing_runs() {
         ("schedule run n --from=2026-03-02T00:00Z --to=2026-03-01T00:00Z CMD", "later than --to"),
         ("schedule next n --tz=Europe/Berlin", "leave --tz out"),
         ("pause n --reason x", "there is no schedule n"),
-        ("prune --unused-for=1ms", "counts fence tokens"),
+        ("prune --unused-for=1ms", "no clock of its own"),
         ("handoff", "required"),
         ("handoff n --within=0s", "--within"),
         ("handoff n --to=", "--to"),

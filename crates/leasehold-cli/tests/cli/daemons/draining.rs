@@ -1,7 +1,7 @@
 //! `elect --drain`.
 
 use super::DAEMON;
-use crate::launch::{Running, Store, eventually, exits, runs};
+use crate::launch::{Running, Store, eventually, exits, nth_token, runs, with_tokens};
 use leasehold_testkit::steps::PATIENCE;
 use rustix::process::{Pid, Signal};
 use std::{fs, os::unix::net::UnixDatagram};
@@ -29,14 +29,14 @@ fn flush(store: &Store) {
 
 #[test]
 fn a_stop_waits_for_the_daemon_even_if_its_shell_has_ended() {
-    let store = Store::new();
+    let store = Store::counting();
     fs::write(store.path("daemon"), DAEMON).unwrap();
     let mut leader = Running::start(store.elect(&DRAINS, "sh daemon; true"));
     let daemon = leader.pid_line();
     let successor = successor(&store);
     leader.signal(Signal::TERM);
     leader.expect_line("term");
-    assert!(store.status()["fence"] == 1 && runs(daemon), "I6");
+    assert!(store.status()["fence"] == nth_token(1) && runs(daemon), "I6");
     flush(&store);
     successor.expect_line("handed-off killed state");
     assert_eq!(leader.code(), 0);
@@ -83,14 +83,14 @@ fn a_drain_ends_with_its_time_or_with_a_second_signal() {
 
 #[test]
 fn the_first_signal_does_not_end_the_drain_of_a_handoff() {
-    let store = Store::new();
+    let store = Store::counting();
     let (mut leader, _) = leader(&store, &[&DRAINS[..], &["--log=info"]].concat());
     let successor = successor(&store);
     let mut handoff = Running::start(store.command("handoff job"));
     leader.expect_line("term");
     leader.signal(Signal::TERM);
     leader.expect_error("draining");
-    assert_eq!(store.status()["fence"], 1);
+    assert_eq!(store.status()["fence"], nth_token(1));
     flush(&store);
     successor.expect_line("handed-off finished state");
     assert_eq!((handoff.code(), leader.code()), (0, 0));
@@ -190,13 +190,13 @@ fn a_drain_that_no_handoff_could_hold_is_refused() {
 
 #[test]
 fn extended_a_handoff_waits_for_a_drain_beyond_its_own_default() {
-    let store = Store::new();
+    let store = Store::counting();
     // The default of `handoff` and the limits of its later steps are 46 s.
     let script = "trap 'sleep 50; exit 0' TERM; echo up; while :; do sleep 1 & wait; done";
     let _leader = Running::until(store.elect(&[&DRAINS[..], &["--ttl=10s"]].concat(), script), "up");
     let successor = successor(&store);
     let told = store.ok("handoff job");
-    assert!(told.contains("leads under fence 2"), "{told}");
+    assert!(told.contains(&with_tokens("leads under fence #2")), "{told}");
     successor.expect_line("handed-off finished");
 }
 

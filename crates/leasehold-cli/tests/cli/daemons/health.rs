@@ -1,6 +1,6 @@
 //! The start period, the timeout and the retries of `--health-cmd`.
 
-use crate::launch::{JOB, Running, Store, eventually, exits, output};
+use crate::launch::{JOB, Running, Store, eventually, exits, output, with_tokens};
 use std::fs;
 
 /// The options of a check that counts its runs in the file `checks`, and finds its number in `$n`.
@@ -55,7 +55,7 @@ fn each_verb_keeps_a_command_that_starts_slowly() {
     let options = [&*check, &*interval, "--health-start-period=1h"];
     let script = "echo $LEASEHOLD_FENCE >>starts; exec sleep 100";
     for verb in ["elect job", "elect job --shards=1", "cron job --every=1s", "crontab crontab"] {
-        let store = Store::new();
+        let store = Store::counting();
         let words = Vec::from_iter(verb.split(' '));
         let mut running = Running::start(if words[0] == "crontab" {
             let options = shlex::try_join(options).unwrap();
@@ -66,7 +66,7 @@ fn each_verb_keeps_a_command_that_starts_slowly() {
             store.with_script(&words, &options, script)
         });
         eventually("it is healthy", || store.lines("checks").len() > 5 && !store.lines("starts").is_empty());
-        assert_eq!(store.lines("starts"), ["1"], "{verb}");
+        assert_eq!(store.lines("starts"), [with_tokens("#1")], "{verb}");
         running.stop();
     }
 }

@@ -1,7 +1,7 @@
 //! Mistakes that could let two commands run at once.
 
 use super::containers::where_it_reads;
-use crate::launch::{JOB, Running, Store, leasehold, output};
+use crate::launch::{JOB, Running, Store, leasehold, nth_token, output};
 use rustix::process::Signal;
 use std::process::Command;
 
@@ -12,7 +12,7 @@ fn a_lease_is_held_for_neighbours_that_were_told_of_another_boot() {
     const BOOT_ID: &str = "/proc/sys/kernel/random/boot_id";
     const ANOTHER: &str = "01234567-89ab-4cde-8f01-23456789abcd\n";
     for holder_is_inside in [true, false] {
-        let store = Store::new();
+        let store = Store::counting();
         let inside = |command: Command| where_it_reads(BOOT_ID, ANOTHER, &store.path("boot"), &command);
         let (holder, rival) =
             (store.run(&[], "echo up; exec sleep 100"), store.run(&["--try"], "echo beside it"));
@@ -23,7 +23,7 @@ fn a_lease_is_held_for_neighbours_that_were_told_of_another_boot() {
         let _holder = Running::until(holder, "up");
         let (code, out, err) = output(&mut rival);
         assert_eq!((code, &*out), (75, ""), "the holder is inside: {holder_is_inside}: {err}");
-        assert_eq!(store.status()["fence"], 1);
+        assert_eq!(store.status()["fence"], nth_token(1));
     }
 }
 

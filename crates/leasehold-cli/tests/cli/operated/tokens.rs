@@ -1,6 +1,6 @@
 //! Tokens and gates, when something removes what the store has of them.
 
-use crate::launch::{Running, Store, on, output, succeeds};
+use crate::launch::{Running, Store, nth_token, on, succeeds, with_tokens};
 use leasehold_testkit::steps::{TTL, blocking_poll_within};
 use std::{thread::sleep, time::Duration};
 use tokio::time::Instant;
@@ -41,10 +41,12 @@ pub fn prune_counts_from_the_end_of_use(url: &str, at_least: Duration) {
 fn a_lease_whose_row_was_deleted_starts_above_its_marks() {
     let store = Store::new();
     let url = store.url();
-    assert_eq!([token(&url), token(&url)], [1, 2]);
-    assert_eq!(output(&mut on(&url, &["fence", "check", "disk", "2", "--lease", "job"])).0, 0);
+    // The clock must not be what keeps the tokens rising.
+    store.ok(&with_tokens("fence raise job #1"));
+    assert_eq!(token(&url), nth_token(2));
+    store.ok(&with_tokens("fence check disk #2 --lease job"));
     store.lock().execute_batch("DELETE FROM entry WHERE collection = 'lease'; COMMIT").unwrap();
-    assert_eq!(token(&url), 3);
+    assert_eq!(token(&url), nth_token(3));
 }
 
 // I1
@@ -52,10 +54,10 @@ fn a_lease_whose_row_was_deleted_starts_above_its_marks() {
 fn a_command_whose_gate_is_gone_is_ended_with_that_cause() {
     let store = Store::new();
     let (url, script) = (store.url(), "trap '' TERM; echo up; exec cat");
-    assert_eq!(token(&url), 1);
+    let token = token(&url).to_string();
     for ends_by_itself in [false, true] {
         let mut old = Running::with_input(store.with_script(
-            &["fence", "check", "disk", "1"],
+            &["fence", "check", "disk", &token],
             &["--lease=job"],
             script,
         ));

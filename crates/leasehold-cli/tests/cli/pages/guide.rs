@@ -1,13 +1,13 @@
 //! The guide's commands that write data.
 
 use super::{block, page};
-use crate::launch::{Running, Store, exits, output, program, succeeds, with_env_of};
+use crate::launch::{Running, Store, exits, output, program, succeeds, with_env_of, with_tokens};
 use leasehold_testkit::steps::blocking_eventually;
 use std::{fs, os::unix::fs::symlink, process::Command};
 
 /// Returns a store whose folder has the program, and these scripts.
 fn store_with(scripts: &[(&str, &str)]) -> Store {
-    let store = Store::new();
+    let store = Store::counting();
     symlink(env!("CARGO_BIN_EXE_leasehold"), store.path("leasehold")).unwrap();
     for (name, script) in scripts {
         // A file that this process writes can still be open in a child of another test, and so be busy.
@@ -31,8 +31,8 @@ fn a_former_holder_that_comes_to_the_check_leaves_the_report_alone() {
         ("job", &block(&page("guide/adapters"), "leasehold fence check reports")),
     ]);
     succeeds(&mut shell(&store, "leasehold run job -- job && leasehold run job -- job"));
-    exits(&mut shell(&store, "LEASEHOLD_NAME=job LEASEHOLD_FENCE=1 job"), 77, "reports");
-    assert_eq!(store.lines("report"), ["2"]);
+    exits(&mut shell(&store, &with_tokens("LEASEHOLD_NAME=job LEASEHOLD_FENCE=#1 job")), 77, "reports");
+    assert_eq!(store.lines("report"), [with_tokens("#2")]);
 }
 
 #[test]

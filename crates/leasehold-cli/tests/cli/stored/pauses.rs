@@ -4,7 +4,7 @@ use super::{
     WITH_BARRIERS, done, fixture, includes,
     sqlite::{insert_live, live_entries, stored},
 };
-use crate::launch::{Running, on, status};
+use crate::launch::{Running, nth_token, on, status};
 use leasehold_testkit::steps::blocking_eventually;
 use rustix::process::Signal;
 use serde_json::Value;
@@ -46,7 +46,12 @@ fn strikes_and_pauses_are_written_as_a_release_wrote_them() {
     let recorded = fixture(WITH_BARRIERS, "paused.txt");
     let entries: Vec<_> = recorded.lines().filter(|line| line.contains("|suspects~")).collect();
     let roster = entries[0].split('|').nth(1).unwrap();
-    let written = || live_entries(&db, roster).iter().map(|line| shape(line)).collect::<BTreeSet<_>>();
+    // Above the clock, tokens are counted, as the release has counted them from 1.
+    done(&url, &["fence", "raise", "fatal", &nth_token(0).to_string(), "--shards=1"]);
+    let counted = |line: &String| {
+        shape(&(2..=3).fold(line.clone(), |line, n| line.replace(&nth_token(n).to_string(), &n.to_string())))
+    };
+    let written = || live_entries(&db, roster).iter().map(counted).collect::<BTreeSet<_>>();
     // The second holder stores a strike, and the third a strike and a pause.
     for count in [0, 1, 3] {
         let mut holder = member(&url, "5m");

@@ -75,6 +75,8 @@ fn shape(line: &str) -> String {
         seats.iter().map(|(id, replica)| format!("{} {replica}", &id[RANDOM_DIGITS..])).collect();
     seats.sort();
     holder["shared"]["seats"] = seats.into();
+    // The release has counted its tokens.
+    value["fence"] = value["fence"].is_u64().into();
     value.to_string()
 }
 

@@ -119,6 +119,9 @@ fn members_holders_and_waiters_are_written_as_a_release_wrote_them() {
         for varies in ["/owner/holder/attempt", "/owner/holder/since"] {
             value.pointer_mut(varies).map(Value::take);
         }
+        if let Some(token) = value.get_mut("fence") {
+            *token = token.is_u64().into();
+        }
         format!("{} {} {value}", parts[0], parts[1])
     };
     let recorded: Vec<_> = fixture(WITH_HISTORY, "running.txt").lines().map(shape).collect();

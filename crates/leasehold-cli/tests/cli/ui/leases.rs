@@ -1,7 +1,7 @@
 //! Leases, groups and schedules on the pages.
 
 use super::{Console, HOSTILE};
-use crate::launch::{Running, Store, block_on, eventually, output, status};
+use crate::launch::{Running, Store, block_on, eventually, nth_token, output, status, with_tokens};
 use leasehold::store::Candidacy;
 use leasehold_testkit::{
     conformance::won,
@@ -20,31 +20,36 @@ pub(super) fn member(store: &Store, replica: &str, shards: u32) -> Running {
 
 #[test]
 fn a_lease_shows_its_holder_and_its_last_term_and_the_command_ends_the_term() {
-    let (store, name) = (Store::new(), format!("-{HOSTILE} $(false)"));
+    let (store, name) = (Store::counting(), format!("-{HOSTILE} $(false)"));
     // A name that begins with a hyphen is for the library only.
     block_on(async {
         won(leasehold::connect(&store.url()).await.unwrap().acquire(&request(&name, "ada")).await)
     });
     let console = Console::start(&["--store", &store.url()]);
     let overview = console.get("/");
-    assert!(!overview.has(200, &[&format!("{name} held ada 1 ")]).html.contains("<img"));
+    assert!(!overview.has(200, &[&format!("{name} held ada {} ", nth_token(1))]).html.contains("<img"));
     let path = overview.link(&name);
-    console.get(&path).has(200, &["Holder ada Token 1"]).run("End the term by force");
-    console.get(&path).has(200, &["State vacant", "forced ada token 1", "the holder is stuck"]);
+    console.get(&path).has(200, &[&with_tokens("Holder ada Token #1")]).run("End the term by force");
+    console
+        .get(&path)
+        .has(200, &["State vacant", &with_tokens("forced ada token #1"), "the holder is stuck"]);
 }
 
 #[test]
 fn a_shared_lease_shows_its_seats_and_the_modes_of_its_waiters_and_offers_no_handoff() {
-    let store = Store::new();
+    let store = Store::counting();
     let _sharers = ["a", "b", "c", "d"].map(|replica| store.holder(&["--shared", "--replica", replica]));
     let _writer = Running::start(store.run(&["--replica=w"], "true"));
     store.wait_for_candidates(1);
     let _late = Running::start(store.run(&["--replica=e", "--shared"], "true"));
     store.wait_for_candidates(2);
     let console = Console::start(&["--store", &store.url()]);
-    console.get("/").has(200, &["job shared a, b, c, and more 1 ", "w, e (shared)"]);
+    console.get("/").has(200, &[&with_tokens("job shared a, b, c, and more #1 "), "w, e (shared)"]);
     let page = console.get("/lease?name=job");
-    page.has(200, &["State shared Sharers a, b, c, d Token 1", "w, e (shared)", "End the term by force"]);
+    page.has(
+        200,
+        &[&with_tokens("State shared Sharers a, b, c, d Token #1"), "w, e (shared)", "End the term by force"],
+    );
     assert!(!page.text.contains("handoff"), "{}", page.text);
 }
 
@@ -68,16 +73,16 @@ fn a_handoff_is_offered_only_where_it_can_work() {
 
 #[test]
 fn a_group_shows_a_handoff_and_a_crash() {
-    let store = Store::new();
+    let store = Store::counting();
     let console = Console::start(&["--store", &store.url()]);
     let _a = member(&store, "a", 2);
     console.wait_for("/", 200, "0 a 1 a a leads 2");
     let b = member(&store, "b", 2);
     let shared = console.wait_for("/", 200, "a leads 1 b leads 1");
     shared.has(200, &["no leases outside of groups"]);
-    console.wait_for(&shared.link("job"), 200, "handed-off a token 1");
+    console.wait_for(&shared.link("job"), 200, &with_tokens("handed-off a token #1"));
     b.signal(Signal::KILL);
-    console.wait_for("/group?name=job", 200, "crashed b token 2");
+    console.wait_for("/group?name=job", 200, &with_tokens("crashed b token #2"));
 
     let entries = store.lock();
     entries
@@ -95,7 +100,7 @@ fn a_group_shows_a_handoff_and_a_crash() {
 
 #[test]
 fn a_failing_shard_shows_its_error_as_text_while_it_is_vacant_and_in_its_next_term() {
-    let store = Store::new();
+    let store = Store::counting();
     let console = Console::start(&["--store", &store.url()]);
     let error = format!("{HOSTILE} \u{202e}\x1b[2J");
     let cause = error.clone();
@@ -105,7 +110,7 @@ fn a_failing_shard_shows_its_error_as_text_while_it_is_vacant_and_in_its_next_te
         let work = move |shard: u32, term: leasehold::Term| {
             let (started_tx, cause) = (started_tx.clone(), cause.clone());
             async move {
-                if shard == 1 && term.fence().get() <= 3 {
+                if shard == 1 && term.fence().get() <= nth_token(3) {
                     return Err(cause);
                 }
                 started_tx.send(()).unwrap();
@@ -124,7 +129,10 @@ fn a_failing_shard_shows_its_error_as_text_while_it_is_vacant_and_in_its_next_te
             let text = output(&mut store.leasehold(["status", "job"])).1;
             assert!(text.ends_with(&format!("shard 1 of job has failed {details}\n")), "{text}");
             let text = output(&mut store.leasehold(["status", "job/shard/1"])).1;
-            assert!(text.contains(state) && text.contains(&format!("failed {failures} {details}")), "{text}");
+            assert!(
+                text.contains(state) && text.contains(&format!("failed {} {details}", nth_token(failures))),
+                "{text}"
+            );
 
             let stored = error.replace('\x1b', " ");
             assert_eq!(
@@ -150,15 +158,15 @@ fn a_failing_shard_shows_its_error_as_text_while_it_is_vacant_and_in_its_next_te
 
 #[test]
 fn a_failed_command_leaves_its_status_until_one_succeeds() {
-    let store = Store::new();
+    let store = Store::counting();
     let status_after = |script| {
         output(&mut store.run(&[], script));
         output(&mut store.leasehold(["status", "job"])).1
     };
     let text = status_after("exit 3");
-    assert!(text.contains("failed 1: the command ended with status 3"), "{text}");
+    assert!(text.contains(&with_tokens("failed #1: the command ended with status 3")), "{text}");
     let text = status_after("true");
-    assert!(text.contains("released 2") && !text.contains("status 3"), "{text}");
+    assert!(text.contains(&with_tokens("released #2")) && !text.contains("status 3"), "{text}");
 }
 
 #[test]
