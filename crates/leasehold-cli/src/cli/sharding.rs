@@ -59,9 +59,9 @@ pub struct Sharding {
     #[arg(long, requires = "shards")]
     pub keep_note_on_failure: bool,
 
-    /// Never run shards beside an `elect` or `run` of the same name without --shards, as in the deploy that adds them, or its rollback.
+    /// Keep out even the first `run` of the same name without --shards.
     ///
-    /// Each member shares the lease of that name, and runs shards only while it does. Set it on all members. To roll back, stop them all.
+    /// Each member shares the lease of that name, and runs shards only while it does. Members do that without this option if the name has ever been a lease.
     #[arg(long, requires = "shards")]
     pub replacing_lease: bool,
 }
