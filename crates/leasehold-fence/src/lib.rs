@@ -81,8 +81,7 @@
 //!
 //! # If a lease is deleted by hand
 //! Fencing needs tokens that keep rising, but deleting a lease from its store also deletes its last token.
-//! SQLite and etcd issue the next token above the marks that the store has for the lease, or restart at 1 if
-//! there are none. The other stores derive it from their clock. Consul, Kubernetes and S3 report whole
+//! Every store but that in memory derives the next token from a clock. Consul, Kubernetes and S3 report whole
 //! seconds, so there a token can repeat if the last one is less than two seconds old and the hosts' clocks
 //! are not synchronised. `leasehold prune` has no such window.
 

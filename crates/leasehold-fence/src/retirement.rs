@@ -65,9 +65,8 @@ impl Retirement {
     /// Selects only marks whose token is older than `age`, according to this host's clock. `age` should
     /// exceed the longest time for which a holder keeps a lease.
     ///
-    /// Like `leasehold prune --unused-for`, this requires a store that derives its tokens from the clock.
-    /// The memory, SQLite and etcd stores use a counter instead, so this selects none of their marks: put a
-    /// date into the names of such leases, and retire that prefix.
+    /// A token shows its age because it follows a clock. Tokens that were only counted, as by the store in
+    /// memory, are never selected.
     #[must_use]
     pub fn older_than(self, age: Duration) -> Self {
         let now = SystemWallClock.time().duration_since(std::time::UNIX_EPOCH).unwrap_or_default();

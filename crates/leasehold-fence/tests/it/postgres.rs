@@ -33,4 +33,5 @@ mod sqlx;
 pub(crate) mod support;
 mod takeover;
 mod triggers;
+mod two_stores;
 pub(crate) mod upgrade;
