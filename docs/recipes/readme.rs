@@ -31,16 +31,19 @@ async fn no_number_is_skipped_or_used_twice_beside_a_second_leader() {
     let second_dir = tempfile::tempdir().unwrap();
     let ledger = first_dir.path().join("ledger.db");
     std::os::unix::fs::symlink(&ledger, second_dir.path().join("ledger.db")).unwrap();
-    let node =
-        Node::connect(&format!("sqlite:{}", second_dir.path().join("leases.db").display())).await.unwrap();
-    node.lease("billing").acquire().await.unwrap().release().await.unwrap();
+    // The second file's tokens are ahead of the clock, so that they are higher, and are counted.
+    let store = leasehold::connect(&format!("sqlite:{}", second_dir.path().join("leases.db").display()))
+        .await
+        .unwrap();
+    let ahead = leasehold::Fence::new(5_000_000_000_000).unwrap();
+    store.raise_counter(&"billing".try_into().unwrap(), ahead, None).await.unwrap();
 
     let mut first = start(first_dir.path());
-    first.line("fencing token 1", PATIENCE).await;
+    first.line("fencing token ", PATIENCE).await;
     let mut second = start(second_dir.path());
-    second.line("fencing token 2", PATIENCE).await;
+    second.line("fencing token 5000000000001", PATIENCE).await;
     // The refusal has ended its term, and the next one reads the last number again.
-    first.line("fencing token 3", PATIENCE).await;
+    first.line("fencing token 5000000000002", PATIENCE).await;
     for mut process in [first, second] {
         process.kill();
         process.exit(PATIENCE).await;

@@ -57,7 +57,7 @@ struct Document {
 
 impl Document {
     fn create(dir: &Path, fenced: bool) -> Result<Self, BoxError> {
-        // A new lease, so that its tokens begin anew on a store that has seen other runs.
+        // A new lease, so that other runs on the same store do not meet this one.
         let lease = format!("paused-holder-{}", AttemptId::random());
         let path = dir.join(&lease);
         Connection::open(&path)?

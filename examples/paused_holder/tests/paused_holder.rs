@@ -12,13 +12,25 @@ fn run(args: &[&str], code: i32) -> String {
     demo.report()
 }
 
+/// Returns the tokens with which A and B have got the lease.
+fn tokens(round: &str) -> (u64, u64) {
+    let after = |text| round.split_once(text).unwrap().1.split([',', ' ']).next().unwrap().parse().unwrap();
+    (after("A  holds the lease with token "), after("B  takes over with token "))
+}
+
 mod real_deadline {
     #[test]
-    fn the_late_write_lands_without_a_fence_and_is_refused_with_token_1_against_2() {
+    fn the_late_write_lands_without_a_fence_and_is_refused_for_the_token_of_the_successor() {
         let output = super::run(&["--ttl", "6s"], 0);
         let (without, with) = output.split_once("With a fence").unwrap();
-        assert!(without.contains("A  writes with token 1: accepted"), "{output}");
-        assert!(with.contains("A  writes with token 1: refused, current is 2"), "{output}");
+        let (former, _) = super::tokens(without);
+        assert!(without.contains(&format!("A  writes with token {former}: accepted")), "{output}");
+        let (former, next) = super::tokens(with);
+        assert!(
+            with.contains(&format!("A  writes with token {former}: refused, current is {next}")),
+            "{output}"
+        );
+        assert!(former < next, "I2: {output}");
         assert_eq!(output.matches("B still holds the lease").count(), 2, "{output}");
     }
 }

@@ -3,7 +3,7 @@
 use super::Site;
 use crate::{History, Replica, with_long_timeouts};
 use leasehold::{
-    LeaseName, ReplicaId, SharedStore,
+    Fence, LeaseName, ReplicaId, SharedStore,
     store::{Candidacy, Capabilities, Force, LeaseRecord, LeaseState, Renew, Renewal},
 };
 use leasehold_redis::RedisStore;
@@ -81,6 +81,16 @@ impl Site {
     #[must_use]
     pub fn fence(&self) -> u64 {
         self.inspect().claim().map_or(0, |claim| claim.fence.get())
+    }
+
+    /// Makes the later tokens of the vacant lease higher than `token`.
+    ///
+    /// # Panics
+    /// If the store fails.
+    pub fn raise_counter(&self, token: u64) {
+        let token = Fence::new(token).expect("a token");
+        let name = lease(&self.lease());
+        self.runtime.block_on(self.store().raise_counter(&name, token, None)).expect("a writable store");
     }
 
     /// Ends the ttl of a lease now, and notifies its waiters.

@@ -62,21 +62,19 @@ fn a_disk_that_is_full_at_the_start_is_named_with_the_reason() {
     // What the failed attempt left behind does not hinder the next replica.
     disk.set(false);
     let mut replica = site.replica("a").on(&disk).elect();
-    assert_eq!(replica.acquired().fence, 1);
+    assert_eq!(replica.acquired().after, ("none".into(), None));
 }
 
 /// I2: the store loses its counter, and the replicas restore it.
 #[test]
 fn a_store_removed_under_a_holder_is_known_lost_and_fences_go_on_growing() {
     let site = sqlite();
-    for round in 1..=3 {
-        let mut before = site.replica(&format!("before-{round}")).elect();
-        before.acquired();
-        before.stop();
-    }
+    // Only what the replicas remember can keep a token rising that is ahead of the clock.
+    let ahead = 5_000_000_000_000;
+    site.raise_counter(ahead);
     let mut a = site.replica("a").renewing_often().elect();
     let first = a.acquired().fence;
-    assert_eq!(first, 4);
+    assert_eq!(first, ahead + 1);
     let mut b = site.replica("b").elect();
     site.wait_until_in_line(&b);
     site.wipe();

@@ -40,6 +40,11 @@ async fn expect_clean_exit(process: &mut Process) {
     assert!(process.exit(PATIENCE).await.success(), "{}", process.report());
 }
 
+async fn next_token(actor: &mut Process) -> u64 {
+    let line = actor.line("fencing token ", PATIENCE).await;
+    line.split_whitespace().last().unwrap().parse().unwrap()
+}
+
 /// Wine turns SIGINT into Ctrl-C.
 async fn interrupt(process: &mut Process) {
     process.signal(Signal::INT);
@@ -50,19 +55,20 @@ async fn interrupt(process: &mut Process) {
 async fn the_actor_of_the_readme_is_taken_over_after_ctrl_c_and_after_a_kill() {
     let dir = tempfile::tempdir().unwrap();
     let mut first = readme_actor(dir.path());
-    first.line("fencing token 1", PATIENCE).await;
+    let first_token = next_token(&mut first).await;
     let mut second = readme_actor(dir.path());
     // The actor writes once a second, so these lines outlast its ttl.
     for _ in 0..12 {
-        first.line("fencing token 1", PATIENCE).await;
+        assert_eq!(next_token(&mut first).await, first_token);
     }
     assert_eq!(second.printed().0, "", "two processes write");
     interrupt(&mut first).await;
-    second.line("fencing token 2", PATIENCE).await;
+    let second_token = next_token(&mut second).await;
+    assert!(second_token > first_token, "I2");
 
     let mut third = readme_actor(dir.path());
     second.signal(Signal::KILL);
-    third.line("fencing token 3", PATIENCE).await;
+    assert!(next_token(&mut third).await > second_token, "I2");
     interrupt(&mut third).await;
 }
 
