@@ -304,6 +304,10 @@ async fn main() -> Result {
     // A replica with a lease store of its own would fight the others for their database.
     match ["DATABASE_URL", "REDIS_URL", "LEASEHOLD_STORE"].map(env::var) {
         [Ok(database), Ok(redis), Ok(_)] => serve(replica, Postgres::connect(&database, &redis).await?).await,
+        // Each host would have a file of its own.
+        [Err(_), Err(_), Ok(store)] if !store.starts_with("sqlite:") => {
+            Err("a LEASEHOLD_STORE on a server needs DATABASE_URL and REDIS_URL".into())
+        }
         [Err(_), Err(_), _] => serve(replica, Sqlite::open("notify.db".as_ref())?).await,
         _ => Err("DATABASE_URL and REDIS_URL need each other, and LEASEHOLD_STORE".into()),
     }
