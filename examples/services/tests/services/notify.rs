@@ -176,8 +176,8 @@ async fn a_request_and_a_handoff_are_each_one_trace_and_a_batch_links_to_its_req
     let second = Replica::start(dir.path(), &variables).await;
     second.until_ready().await;
 
-    // One of the two does not lead this partition.
-    for replica in [&first, &second] {
+    // Balancing can move the partition only to the second. So in this order, one of them does not lead it.
+    for replica in [&second, &first] {
         let mute = replica.request(Method::PUT, "/users/ada/muted").body("ads");
         let mute = mute.header("traceparent", format!("00-{MUTE}-b7ad6b7169203331-01"));
         assert_eq!(mute.send().await.unwrap().status(), 200);
