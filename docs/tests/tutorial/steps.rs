@@ -170,7 +170,7 @@ async fn press_ctrl_c(process: &mut Process) {
 
 /// Waits until the process has printed a token, and returns the first.
 async fn first_token(process: &Process) -> u64 {
-    let token = || process.printed().0.split_once("under token ")?.1.split_once('\n')?.0.parse().ok();
+    let token = || process.printed().0.split_once("under token ")?.1.lines().next()?.parse().ok();
     eventually("a token is printed", async || token().is_some()).await;
     token().unwrap_or_default()
 }
@@ -264,7 +264,7 @@ async fn tree() -> Result<(), BoxError> {
 
     let mut leader = Process::spawn(&mut command)?;
     leader.line("orders: record 1 under token ", PATIENCE).await;
-    let mut standby = Process::spawn(&mut command)?;
+    let standby = Process::spawn(&mut command)?;
     wait_for_candidacy(&standby, "orders", &folder).await?;
     leader.signal(Signal::INT);
     assert!(leader.exit(PATIENCE).await.success(), "{}", leader.report());

@@ -523,6 +523,8 @@ async fn spawn_under_node(node: &Node, args: ElectionArgs) -> Result<ActorRef<El
 impl Node {
     /// Sets up an election: this replica campaigns for the lease `name` until the election is stopped. An
     /// invalid name is reported when the election is started.
+    ///
+    /// While a group of [shards](Self::shards) or partitions with this name works, the election waits.
     pub fn election(&self, name: impl AsRef<str>) -> ElectionBuilder {
         ElectionBuilder::new(self.clone(), LeaseName::new(name.as_ref()))
     }
