@@ -51,13 +51,29 @@ pub(crate) fn no_answer(limit: Duration) -> FencedError {
     ))
 }
 
+/// Returns the SQLSTATE by which to classify an error of the server.
+///
+/// A standby refuses a serializable transaction as a missing feature. Only the routine tells that from a feature
+/// that will always be missing, because the message may be translated.
+pub(crate) fn effective_code(code: &str, routine: Option<&str>) -> SqlState {
+    let code = SqlState::from_code(code);
+    if code == SqlState::FEATURE_NOT_SUPPORTED && routine == Some("GetSerializableTransactionSnapshot") {
+        return SqlState::READ_ONLY_SQL_TRANSACTION;
+    }
+    code
+}
+
+/// Returns the [`effective_code`] of an error that came from the server.
+pub(super) fn code(error: &tokio_postgres::Error) -> Option<SqlState> {
+    error.as_db_error().map(|db| effective_code(db.code().code(), db.routine()))
+}
+
 /// Returns whether an error of the server or of a pooler may pass by itself.
 pub(crate) fn is_temporary(code: &str, message: &str) -> bool {
     if code == SqlState::PROTOCOL_VIOLATION.code() {
         return !POOLER_MISTAKES.iter().any(|words| message.contains(words));
     }
     TEMPORARY_CLASSES.iter().any(|class| code.starts_with(class))
-        || is_read_only(Some(&SqlState::from_code(code)))
 }
 
 /// rustls reports a wrong certificate as invalid data.
@@ -68,7 +84,7 @@ pub(crate) fn is_temporary_io(error: &io::Error) -> bool {
 /// Like [`is_temporary`], for any error of tokio-postgres.
 pub(super) fn is_outage(error: &tokio_postgres::Error) -> bool {
     if let Some(db) = error.as_db_error() {
-        return is_temporary(db.code().code(), db.message());
+        return is_temporary(effective_code(db.code().code(), db.routine()).code(), db.message());
     }
     let message = error.to_string();
     !CLIENT_MISTAKES.iter().any(|kind| message.starts_with(kind))
@@ -82,13 +98,8 @@ pub(crate) fn is_conflict(code: Option<&SqlState>) -> bool {
 
 /// Returns whether a step has failed because its session cannot write.
 pub(crate) fn is_read_only(code: Option<&SqlState>) -> bool {
-    // The second is the error of `CHECK_WRITABLE`. With the third, a standby refuses a serializable transaction.
-    let codes = [
-        SqlState::READ_ONLY_SQL_TRANSACTION,
-        SqlState::ACTIVE_SQL_TRANSACTION,
-        SqlState::FEATURE_NOT_SUPPORTED,
-    ];
-    code.is_some_and(|code| codes.contains(code))
+    // The second is the error of `CHECK_WRITABLE`.
+    code == Some(&SqlState::READ_ONLY_SQL_TRANSACTION) || code == Some(&SqlState::ACTIVE_SQL_TRANSACTION)
 }
 
 /// Returns the advice for a mistake whose meaning is clear only because none of the user's statements has run.
@@ -119,7 +130,7 @@ pub(crate) fn temporary_failure(code: Option<&SqlState>, message: &str) -> Fence
 /// Converts the error of a step that may be repeated. An outage becomes `Unknown`.
 pub(super) fn step_failed(error: tokio_postgres::Error) -> FencedError {
     if is_outage(&error) {
-        return temporary_failure(error.code(), &describe_error(&error));
+        return temporary_failure(code(&error).as_ref(), &describe_error(&error));
     }
     match advice(error.code()) {
         Some(advice) => refused_with(error, advice),

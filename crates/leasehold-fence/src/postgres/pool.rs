@@ -143,7 +143,7 @@ impl<C: Send + 'static> Borrowed<C> {
                 return Err(outage::step_failed(error));
             }
             Ok(Err(error)) => {
-                if outage::is_read_only(error.code()) {
+                if outage::is_read_only(outage::code(&error).as_ref()) {
                     let _ = timeout(limit, self.client().batch_execute(END_IF_READ_ONLY)).await;
                 }
                 outage::step_failed(error)

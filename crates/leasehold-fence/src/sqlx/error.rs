@@ -145,7 +145,9 @@ pub(super) fn step_failed(cause: sqlx::Error) -> FencedError {
         sqlx::Error::PoolTimedOut => return outage::no_connection(),
         sqlx::Error::Io(error) => outage::is_temporary_io(error),
         sqlx::Error::Protocol(_) => true,
-        _ => server_error(&cause).is_some_and(|db| outage::is_temporary(db.code(), db.message())),
+        _ => server_error(&cause)
+            .zip(code(&cause))
+            .is_some_and(|(db, state)| outage::is_temporary(state.code(), db.message())),
     };
     if is_temporary {
         return outage::temporary_failure(code(&cause).as_ref(), &describe_error(&cause));
@@ -162,9 +164,9 @@ pub(super) fn retire_refused(cause: sqlx::Error) -> FencedError {
     refused_with(cause, advice)
 }
 
-/// Returns the SQLSTATE of an error that came from the server.
+/// Returns the [effective](outage::effective_code) SQLSTATE of an error that came from the server.
 pub(super) fn code(error: &sqlx::Error) -> Option<SqlState> {
-    server_error(error).map(|db| SqlState::from_code(db.code()))
+    server_error(error).map(|db| outage::effective_code(db.code(), db.routine()))
 }
 
 /// Whether the server has certainly rejected a statement, like [`leasehold_postgres_locks::is_refusal`].

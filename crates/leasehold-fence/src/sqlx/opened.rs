@@ -8,7 +8,7 @@ use super::{
     turns::in_time,
 };
 use crate::postgres::{
-    outage::{PROBE_TIMEOUT, is_read_only},
+    outage::PROBE_TIMEOUT,
     refused::Report,
     statements::{Isolation, Statements, check_writable},
     turns::{Loan, Turns},
@@ -92,10 +92,7 @@ impl Opened {
         match self.turns.take(begin).await? {
             Ok(tx) => Ok(Transaction { guard: TransactionGuard::new(tx), request, _loan: self.turns.lend() }),
             Err(error) => {
-                let is_unusable = |state: SqlState| {
-                    state.code().starts_with(INVALID_STATE_CLASS) || is_read_only(Some(&state))
-                };
-                if code(&error).is_some_and(is_unusable) {
+                if code(&error).is_some_and(|state| state.code().starts_with(INVALID_STATE_CLASS)) {
                     Box::pin(self.close_unusable_sessions()).await;
                 }
                 Err(step_failed(error))

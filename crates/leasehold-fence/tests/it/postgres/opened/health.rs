@@ -2,7 +2,7 @@
 
 use super::{
     clients::Db,
-    stage::{RECORDS, Stage, url},
+    stage::{RECORDS, Stage, acquire, url},
 };
 use crate::postgres::support::{Adapter, server, within};
 use futures_util::future::{join_all, try_join_all};
@@ -15,6 +15,7 @@ use std::net::SocketAddr;
 
 on_each_client!(
     a_probe_shows_each_refusal_and_its_end,
+    a_missing_feature_is_not_taken_for_a_standby,
     sessions_that_stay_read_only_are_replaced,
     probes_fill_an_empty_pool_once,
     a_busy_pool_of_a_role_that_is_limited_to_it_is_healthy,
@@ -62,6 +63,20 @@ async fn a_probe_shows_each_refusal_and_its_end(adapter: Adapter) {
         within(ledger.append(0)).await.unwrap();
     }
     assert_eq!(server.sql(RECORDS), "1 2 3 4 5 6");
+}
+
+/// A standby refuses a serializable transaction with the same SQLSTATE.
+async fn a_missing_feature_is_not_taken_for_a_standby(adapter: Adapter) {
+    let server = server().await;
+    let stage = Stage::new(&server, server.addr(), adapter).await;
+    server.sql(
+        "CREATE FUNCTION refuse() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RAISE feature_not_supported; END';
+         CREATE TRIGGER refuse BEFORE INSERT ON leasehold.mark EXECUTE FUNCTION refuse()",
+    );
+    let guard = acquire(&stage.node).await;
+    let Err(error) = within(stage.pool(1).open(guard.term())).await else { panic!("it was opened") };
+    let message = error.to_string();
+    assert!(message.contains("feature_not_supported") && !message.contains("standby"), "{message}");
 }
 
 async fn sessions_that_stay_read_only_are_replaced(adapter: Adapter) {
