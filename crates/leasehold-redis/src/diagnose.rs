@@ -105,14 +105,16 @@ pub(crate) async fn at_opening(client: &Client, store: &str) -> (Opening, bool) 
     };
     let is_denied =
         |server: &Server| server.info.as_ref().is_err_and(|error| *error.kind() == StoreErrorKind::Denied);
-    let hidden_policy = |server: &Server| {
-        Run::evicting_policy(server.setting("maxmemory-policy"), server.setting("maxmemory"))
+    let evicting_policy = |server: &Server| {
+        let info = |name: &str| server.info.as_ref().ok()?.get(name).map(String::as_str);
+        let policy = server.setting("maxmemory-policy").or_else(|| info("maxmemory_policy"));
+        Run::evicting_policy(policy, server.setting("maxmemory").or_else(|| info("maxmemory")))
     };
     let opening = Opening {
         runs: servers.iter().filter_map(|server| Run::read(server.info.as_ref().ok()?, sent_at)).collect(),
         durability: servers.iter().map(Server::durability).min_by_key(strength).unwrap_or(Durability::Server),
         is_denied: servers.iter().any(is_denied),
-        hidden_policy: servers.iter().filter(|server| server.info.is_err()).find_map(hidden_policy),
+        evicting_policy: servers.iter().find_map(evicting_policy),
     };
     (opening, servers.iter().all(|server| server.setting("save").is_some_and(|save| !save.is_empty())))
 }

@@ -47,8 +47,9 @@
 //! # Restarts
 //! After a restart that may have lost writes, a grant fails with `Restarted` until the server has run for the
 //! lease's ttl, and up to a second more. That ttl is the longest of the request's, the last stored term's, and
-//! any that this process has seen. An append-only file is trusted if it has `appendfsync always`, or if `CONFIG
-//! GET` is not allowed. Nothing is noticed without `INFO`.
+//! any that this process has seen and that may still be in use. The last two are rounded up to two digits. An
+//! append-only file is trusted if it has `appendfsync always`, or if `CONFIG GET` is not allowed. Nothing is
+//! noticed without `INFO`. If only scripts cannot read it, the server is checked once, when the store is opened.
 //!
 //! The wait does not bring lost writes back. A resource's highest token, the lock of `leasehold fence check` or
 //! the pause of a schedule may be gone.

@@ -13,7 +13,7 @@
 //! * It has the name of another run in the key `server`, which `driver/restarts.rs` writes.
 //! * It has started since this store was opened, in the place of a server that the store knew.
 //!
-//! A server that does not answer `INFO` is trusted, unless its `CONFIG` showed eviction when it was opened.
+//! If scripts cannot read `INFO`, the driver goes by what it has learnt before, and otherwise trusts the server.
 
 mod run;
 
@@ -52,8 +52,6 @@ pub(crate) struct Trust {
     opened_at: Moment,
     /// What the settings promised at that time.
     durability: Durability,
-    /// The policy of a server that does not answer `INFO`, if it evicts.
-    hidden_policy: Option<String>,
     state: Mutex<State>,
 }
 
@@ -62,6 +60,8 @@ struct State {
     runs: Vec<KnownRun>,
     /// Whether the scripts cannot read `INFO`. They then stop trying, because the server logs each denial.
     is_blind: bool,
+    /// The policy that evicted when the store was opened. It counts until a script reports a run.
+    opening_policy: Option<String>,
     checked_until: u64,
 }
 
@@ -79,44 +79,53 @@ pub(crate) struct Opening {
     pub(crate) durability: Durability,
     /// Whether the user may not run `INFO`.
     pub(crate) is_denied: bool,
-    /// See [`Trust::hidden_policy`].
-    pub(crate) hidden_policy: Option<String>,
+    /// The policy of a server that evicts, according to `INFO` or `CONFIG`.
+    pub(crate) evicting_policy: Option<String>,
 }
 
 impl Default for Opening {
     fn default() -> Self {
-        Self { runs: Vec::new(), durability: Durability::Server, is_denied: false, hidden_policy: None }
+        Self { runs: Vec::new(), durability: Durability::Server, is_denied: false, evicting_policy: None }
     }
 }
 
 impl Trust {
     /// `recorded_run` is the value of the key `server`.
     pub(crate) fn new(opening: Opening, recorded_run: Option<&str>) -> Self {
-        let Opening { runs, durability, is_denied, hidden_policy } = opening;
+        let Opening { runs, durability, is_denied, evicting_policy } = opening;
         let to_known = |run: Run| {
             let has_restarted = run.has_loaded_keys || recorded_run.is_some_and(|id| id != run.id);
             let may_have_lost = has_restarted && run.loses_in_a_crash(durability);
             KnownRun { may_have_lost, has_always_evicted: run.evicting_policy.is_some(), run }
         };
         let runs = runs.into_iter().map(to_known).collect();
-        let state = Mutex::new(State { runs, is_blind: is_denied, checked_until: 0 });
-        Self { opened_at: BootClock.now(), durability, hidden_policy, state }
+        let state = Mutex::new(State {
+            runs,
+            is_blind: is_denied,
+            opening_policy: evicting_policy,
+            checked_until: 0,
+        });
+        Self { opened_at: BootClock.now(), durability, state }
     }
 
     /// Returns the guard for a write. `is_one_server` is `None` while that is unknown.
     ///
     /// # Errors
-    /// If a server evicts, and no script could tell.
+    /// If a server is known to evict or to have restarted, and no script could tell.
     pub(crate) fn guard(&self, need: Need, is_one_server: Option<bool>) -> Result<Guard, StoreErrorKind> {
         let state = lock(&self.state);
+        let now = BootClock.now();
         if state.is_blind {
-            return match (&self.hidden_policy, need) {
-                (None, _) | (_, Need::Ledger) => Ok(Guard { text: String::new(), checked_until: None }),
-                (Some(policy), _) => Err(StoreErrorKind::Config(eviction_message(policy).into())),
+            let wait = state.runs.iter().map(|known| known.wait(need, now)).max().unwrap_or_default();
+            return match (&state.opening_policy, need) {
+                (Some(policy), Need::Grant(_) | Need::Mark) => {
+                    Err(StoreErrorKind::Config(eviction_message(policy).into()))
+                }
+                _ if wait.is_zero() => Ok(Guard { text: String::new(), checked_until: None }),
+                _ => Err(restarted(wait)),
             };
         }
 
-        let now = BootClock.now();
         // A check is shared only among writes to one server, and only once that has passed the same test.
         let is_one_server = is_one_server.unwrap_or(state.runs.len() == 1);
         let is_shared = is_one_server
@@ -146,6 +155,7 @@ impl Trust {
     pub(crate) fn learn(&self, run: Run) -> bool {
         let mut state = lock(&self.state);
         state.checked_until = 0;
+        state.opening_policy = None;
         if let Some(known) = state.runs.iter_mut().find(|known| known.run.id == run.id) {
             known.has_always_evicted &= run.evicting_policy.is_some();
             known.run.evicting_policy = run.evicting_policy;
@@ -177,7 +187,7 @@ impl Trust {
                 StoreErrorKind::Config(eviction_message(policy).into())
             }
             Some(policy) => StoreErrorKind::NotWriting(eviction_message(policy).into()),
-            None => StoreErrorKind::Restarted(Duration::from_secs(known.wait(need, now).as_secs() + 1)),
+            None => restarted(known.wait(need, now)),
         })
     }
 
@@ -201,6 +211,10 @@ impl KnownRun {
             _ => Duration::ZERO,
         }
     }
+}
+
+const fn restarted(wait: Duration) -> StoreErrorKind {
+    StoreErrorKind::Restarted(Duration::from_secs(wait.as_secs() + 1))
 }
 
 fn eviction_message(policy: &str) -> String {

@@ -5,6 +5,7 @@
 //! hexadecimal digits, so a version that is all random has no ttl.
 
 use leasehold_core::{
+    BootClock, Clock, Moment,
     driver::{Collection, Key, Version},
     sync::lock,
 };
@@ -50,7 +51,35 @@ pub(crate) fn stamped(version: &str) -> Duration {
 pub(crate) struct LongTtls {
     /// The shortest ttl that this process has asked for, in milliseconds, or 0 before its first request.
     shortest_ms: AtomicU64,
-    by_lease: Mutex<HashMap<Box<str>, Duration>>,
+    by_lease: Mutex<HashMap<Box<str>, Seen>>,
+}
+
+/// The longest ttl that was seen of one lease.
+struct Seen {
+    ttl: Duration,
+    /// When a shorter one was first seen in its place, and the longest since then.
+    replaced: Option<(Moment, Duration)>,
+}
+
+impl Seen {
+    /// A shorter ttl may be from an older state of the server. But the long term cannot be renewed once it is
+    /// replaced, so it is over a ttl later.
+    fn longest(&self, now: Moment) -> Duration {
+        match self.replaced {
+            Some((at, later)) if now.since(at) > self.ttl => later,
+            _ => self.ttl,
+        }
+    }
+
+    fn add(&mut self, ttl: Duration, now: Moment) {
+        let longest = self.longest(now);
+        let replaced = match self.replaced {
+            _ if ttl >= longest => None,
+            Some((at, later)) if longest == self.ttl => Some((at, ttl.max(later))),
+            _ => Some((now, ttl)),
+        };
+        *self = Self { ttl: ttl.max(longest), replaced };
+    }
 }
 
 impl LongTtls {
@@ -59,23 +88,24 @@ impl LongTtls {
         let ttl_ms = u64::try_from(ttl.as_millis()).unwrap_or(u64::MAX);
         let lower = |shortest_ms| (shortest_ms == 0 || ttl_ms < shortest_ms).then_some(ttl_ms);
         let _ = self.shortest_ms.fetch_update(Relaxed, Relaxed, lower);
-        lock(&self.by_lease).get(&*lease.group).map_or(ttl, |seen| ttl.max(*seen))
+        lock(&self.by_lease).get(&*lease.group).map_or(ttl, |seen| ttl.max(seen.longest(BootClock.now())))
     }
 
     /// Records a version that the server has shown.
     pub(crate) fn on_seen(&self, key: &Key, version: &str) {
-        let ttl = stamped(version);
-        if key.collection != Collection::Lease || ttl <= Duration::from_millis(self.shortest_ms.load(Relaxed))
-        {
+        if key.collection != Collection::Lease {
             return;
         }
+        let ttl = stamped(version);
         let mut by_lease = lock(&self.by_lease);
-        if by_lease.len() == MAX_LEASES {
-            by_lease.clear();
+        if let Some(seen) = by_lease.get_mut(&*key.group) {
+            seen.add(ttl, BootClock.now());
+        } else if ttl > Duration::from_millis(self.shortest_ms.load(Relaxed)) {
+            if by_lease.len() == MAX_LEASES {
+                by_lease.clear();
+            }
+            by_lease.insert(Box::from(&*key.group), Seen { ttl, replaced: None });
         }
-        // The longest stays, because the server may be showing an older state.
-        let longest = by_lease.entry(Box::from(&*key.group)).or_default();
-        *longest = ttl.max(*longest);
     }
 
     /// Forgets the earlier terms of a lease that this process has been granted.

@@ -88,6 +88,26 @@ async fn a_user_who_loses_the_right_to_look_goes_on() {
     round(&store, "job").await;
 }
 
+/// A hosted server or a proxy may answer `INFO`, but not to a script.
+#[tokio::test]
+async fn a_policy_that_only_scripts_cannot_read_is_refused() {
+    let server = Redis::new().config("rename-command", "CONFIG SETTINGS").start().await.unwrap();
+    server.cli(&["SETTINGS", "SET", "maxmemory", "100mb", "maxmemory-policy", "allkeys-lru"]);
+    let (store, mended) = (open(&server.url()).await, open(&server.url()).await);
+    server.cli(&["ACL", "SETUSER", "default", "-info"]);
+    refusal(&store, "job").await;
+
+    server.cli(&["SETTINGS", "SET", "maxmemory-policy", "noeviction"]);
+    server.cli(&["ACL", "SETUSER", "default", "+info"]);
+    round(&mended, "job").await;
+    server.cli(&["ACL", "SETUSER", "default", "-info"]);
+    for name in numbered("job", 2) {
+        let checked_at = crate::common::time(&server);
+        eventually("the check is old", async || crate::common::time(&server) > checked_at + 10).await;
+        round(&mended, &name).await;
+    }
+}
+
 #[tokio::test]
 async fn an_evicting_primary_behind_sentinels_is_refused() {
     let sentinels = Sentinels::start().await.unwrap();

@@ -1,7 +1,11 @@
 //! A server that may have lost leases in a restart grants none until they have expired: invariant I1.
 
-use crate::common::{eventually, keep, numbered, open, refused, release, request, round, settle, win, won};
-use leasehold_core::{Acquire, AcquireRequest, BootClock, Clock, LeaseStore, Retry, store::ShareMode};
+use crate::common::{
+    eventually, keep, numbered, open, poll, refused, release, request, round, settle, win, won,
+};
+use leasehold_core::{
+    Acquire, AcquireRequest, BootClock, Clock, LeaseStore, Retry, StoreErrorKind, store::ShareMode,
+};
 use leasehold_redis::RedisStore;
 use leasehold_testkit::redis::{Cluster, Flavour, Redis, RedisServer, Sentinels};
 use std::time::Duration;
@@ -22,7 +26,7 @@ fn assert_waits(answer: Acquire) {
 
 /// Asks until the store has reached the server again.
 async fn ask(store: &RedisStore, request: &AcquireRequest) -> Acquire {
-    crate::common::poll("the server answers", async || match store.acquire(request).await {
+    poll("the server answers", async || match store.acquire(request).await {
         Acquire::Unknown(_) => None,
         Acquire::Refused(error) if error.kind().as_str() == "unreachable" => None,
         answer => Some(answer),
@@ -83,6 +87,59 @@ async fn the_wait_is_that_of_the_lost_lease_if_its_ttl_is_longer() {
         settle(store, &short(&format!("not {name}"))).await;
         assert_waits(store.acquire(&short(name)).await);
     }
+}
+
+#[tokio::test]
+async fn a_standby_forgets_a_long_ttl_that_has_long_been_replaced() {
+    const LONG_TTL: Duration = Duration::from_secs(5);
+    let mut server = Redis::new().start().await.unwrap();
+    let (holder, standby) = (open(&server.url()).await, open(&server.url()).await);
+    for ttl in [LONG_TTL, SHORT_TTL] {
+        poll("the lease is granted", async || {
+            let answer = holder.acquire(&AcquireRequest { ttl, ..request("job", "me") }).await;
+            matches!(answer, Acquire::Granted(_)).then_some(())
+        })
+        .await;
+        standby.list("").await.unwrap();
+    }
+    let replaced_at = BootClock.now();
+    eventually("the long term has expired", async || BootClock.now().since(replaced_at) > LONG_TTL).await;
+    server.restart().await.unwrap();
+
+    match ask(&standby, &short("job")).await {
+        Acquire::Refused(error) => {
+            assert!(
+                matches!(error.kind(), StoreErrorKind::Restarted(wait) if *wait <= 2 * SHORT_TTL),
+                "{error}"
+            );
+        }
+        answer => drop(won(answer)),
+    }
+}
+
+/// A hosted server or a proxy may answer `INFO`, but not to a script.
+#[tokio::test]
+async fn a_restart_that_only_scripts_cannot_see_is_waited_for() {
+    let mut server = Redis::new().start().await.unwrap();
+    open(&server.url()).await;
+    server.cli(&["SAVE"]);
+    server.restart().await.unwrap();
+    let store = open(&server.url()).await;
+    server.cli(&["ACL", "SETUSER", "default", "-info"]);
+    assert_waits(store.acquire(&request("job", "other")).await);
+    settle(&store, &short("short")).await;
+}
+
+#[tokio::test]
+async fn a_replica_that_takes_over_does_not_wait() {
+    let mut primary = Redis::new().start().await.unwrap();
+    round(&open(&primary.url()).await, "job").await;
+    let replica = Redis::new().replica_of(&primary).start().await.unwrap();
+    let is_in_sync = async || replica.cli(&["INFO", "replication"]).text().contains("link_status:up");
+    eventually("the replica has the data", is_in_sync).await;
+    primary.kill().await;
+    replica.cli(&["REPLICAOF", "NO", "ONE"]);
+    won(open(&replica.url()).await.acquire(&request("job", "other")).await);
 }
 
 #[tokio::test]
