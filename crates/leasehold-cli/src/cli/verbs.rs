@@ -43,8 +43,7 @@ pub enum Verb {
     /// The files for notes, which pass state to the next holder, are in a directory in TMPDIR. It is locked
     /// against clean-up jobs, and is removed afterwards, even if leasehold is killed.
     ///
-    /// `run` and `slot` print the dangers that `doctor` would report, but not its other findings. `run --try`
-    /// prints none, unless you pass --log info.
+    /// `run` and `slot` print the dangers that `doctor` would report, but not its other findings.
     #[command(after_help = exit::RUN_HELP)]
     #[command(after_long_help = format!("{ENV_HELP}\n{RUN_ENV_HELP}\n\n{}", exit::RUN_HELP))]
     Run(Run),
