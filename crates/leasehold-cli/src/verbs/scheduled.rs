@@ -111,7 +111,10 @@ impl SlotCommand {
             run.keep_output(tail);
         }
         // Such a command is known to have run, and cron would not repeat it either.
-        if matches!(outcome, RunOutcome::Exited { on_request: false, .. }) && !self.repeats_failures {
+        if let RunOutcome::Exited { status, on_request: false } = &outcome
+            && !self.repeats_failures
+            && !is_cut_short(status.code())
+        {
             run.decline_retry();
         }
         self.report_outcome(outcome)
@@ -159,6 +162,12 @@ impl SlotCommand {
         // outcome.
         let _ = self.ends_tx.send(end);
     }
+}
+
+/// Returns whether an exit status says that TERM or KILL has ended the command. A host that shuts down may send
+/// them to all processes, and not only to this one.
+fn is_cut_short(code: u8) -> bool {
+    [Signal::TERM, Signal::KILL].iter().any(|signal| i32::from(code) == SIGNAL_STATUS_BASE + signal.as_raw())
 }
 
 /// Returns the signal that an exit status encodes, or TERM if it encodes none.

@@ -49,6 +49,16 @@ fn each_option_for_attempts_repeats_a_failure() {
     }
 }
 
+/// By default, systemd stops a service by signalling all of its processes.
+#[test]
+fn a_command_that_is_cut_short_by_a_signal_from_elsewhere_is_repeated() {
+    for end in ["kill -TERM $$", "kill -KILL $$", "exit 143"] {
+        let store = Store::new();
+        let script = format!("test $LEASEHOLD_ATTEMPT = 2 || {end}");
+        assert_eq!(output(&mut store.slot(TWO_O_CLOCK, &[], &script)).0, 0, "{end}");
+    }
+}
+
 #[test]
 fn the_run_of_a_host_that_crashes_is_repeated() {
     let store = Store::new();
