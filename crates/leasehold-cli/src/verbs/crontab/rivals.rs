@@ -220,6 +220,17 @@ impl Applicant {
         problems
     }
 
+    /// Returns whether this host is known to have run the job's line from the same file. Waits for a store that is
+    /// down.
+    pub(super) async fn has_run(&self, job: &Job) -> bool {
+        let roster = entry_of(job, self.id).name;
+        let read = || self.store.shared().candidates(&roster);
+        let entries = ask_patiently(&self.store, Verb::Candidates, read).await.unwrap_or_default();
+        let source = Claim::of(job).source;
+        let admitted = entries.iter().filter(|entry| !Stage::Applying.is_of(entry));
+        admitted.filter_map(Claim::parse).any(|claim| claim.source == source)
+    }
+
     async fn check(&self, job: &Job, entry: &Candidacy) -> Option<Problem> {
         let read = || self.store.shared().candidates(&entry.name);
         let mut others = ask_patiently(&self.store, Verb::Candidates, read).await?;

@@ -94,7 +94,9 @@ fn a_stale_cron_does_not_run_its_command() {
 fn a_stale_crontab_does_not_bring_back_a_line_that_was_changed_until_it_is_reloaded() {
     let store = Store::new();
     let unnamed = |word| format!("# leasehold: --ttl 3m\n@every 1s echo $LEASEHOLD_SLOT {word} >> runs\n");
-    fs::write(store.path("stale"), unnamed("old")).unwrap();
+    let mut stale = start(&store, "stale", &unnamed("old"), &[]);
+    wait_for_runs(&store, "old", 1);
+    stale.stop();
     let host = start(&store, "a", &unnamed("old"), &[]);
     wait_for_runs(&store, "old", 2);
     reload(&store, &host, "a", &unnamed("new"));
@@ -111,6 +113,22 @@ fn a_stale_crontab_does_not_bring_back_a_line_that_was_changed_until_it_is_reloa
     assert_eq!(count(&store, "old"), before);
     stale.signal(Signal::HUP);
     wait_for_runs(&store, "old", 1);
+}
+
+#[test]
+fn a_job_that_moves_to_another_crontab_runs_there() {
+    let store = Store::new();
+    fs::write(store.path("b"), named("1s", "moved")).unwrap();
+    let host = start(&store, "a", &named("1s", "moved"), &[]);
+    wait_for_runs(&store, "moved", 2);
+    reload(&store, &host, "a", "");
+    eventually("the job is retired", || {
+        json_lines(&store.ok("schedule list --json")).iter().any(|job| job["state"] == "retired")
+    });
+
+    let _next = restart(&store, "b", &[]);
+    wait_for_runs(&store, "moved", 2);
+    assert_no_slot_ran_twice(&store);
 }
 
 #[test]
