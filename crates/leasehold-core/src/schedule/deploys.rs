@@ -117,6 +117,13 @@ impl Ledger {
         self.deploys.age(deploy)
     }
 
+    /// Returns whether the ledger remembers a deploy that came before this one.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn has_earlier_deploy(&self, deploy: Deploy) -> bool {
+        self.deploys.age(deploy).is_some_and(|age| age + 1 < self.deploys.known.len())
+    }
+
     /// Records that `deploy` comes into force, or still is. If its definition is another one, call
     /// [`redefine`](Self::redefine) afterwards.
     #[doc(hidden)]

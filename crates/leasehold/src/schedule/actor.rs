@@ -386,7 +386,12 @@ impl ScheduleState {
 
         let settings = &self.args.settings;
         match &self.roster_entry {
-            None => self.roster_entry = roster::enter(settings, displaced.is_some()),
+            None => {
+                // A release that crashes and restarts must not hold up its rollback for hours.
+                let has_displaced =
+                    displaced.is_some() || ledger.ledger.has_earlier_deploy(settings.deploy());
+                self.roster_entry = roster::enter(settings, has_displaced);
+            }
             // Having to replace the definition after the first read suggests that the store was restored from
             // a backup. The backup may lack our entry, so write it again.
             Some(entry) if displaced.is_some() => entry.refresh(),

@@ -152,7 +152,7 @@ impl<P: Promise> ScheduleBuilder<P> {
     /// starts later, with the same revision, reverts at once.
     ///
     /// * A killed replica still counts as alive for up to four hours.
-    /// * If the killed replica introduced the definition, that time is also limited to twice its uptime plus
+    /// * If its definition or job has replaced another, that time is also limited to twice its uptime plus
     ///   10 s. For example, a canary that is killed after 60 s counts as alive for at most 130 s more.
     /// * These times apply only if the departed replicas ran a release newer than 0.1.0, and left less than
     ///   22 hours ago.

@@ -78,7 +78,7 @@ fn may_have_job(entry: &Candidacy, job: Option<u32>) -> bool {
 }
 
 /// Keeps this replica on the roster of its definition until the result is dropped. `has_displaced` is whether
-/// it has just replaced another definition.
+/// its definition or job has replaced another one.
 pub(super) fn enter(settings: &Settings, has_displaced: bool) -> Option<RosterEntry> {
     let name = roster_name(&settings.name, settings.definition())?;
     let entry = Candidacy {

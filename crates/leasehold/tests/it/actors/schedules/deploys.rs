@@ -95,20 +95,37 @@ async fn a_rollback_that_has_lasted_a_day_is_not_undone_either() {
     assert_eq!((good_runs.slots().len(), bad_runs.slots()), (29, vec![]));
 }
 
-/// The newer replica dies between two runs, or during one. It stays on its roster for four hours.
+/// The newer replica dies between two runs, or during one. It stays on its roster until the test has ended.
 #[tokio::test(start_paused = true)]
 async fn a_replica_that_stands_by_takes_over_the_work_that_a_killed_one_leaves() {
-    for (takes, expected) in [(MS, (4, 1)), (MINUTE * 60, (1, 2))] {
+    for (takes, expected) in [(MS, (13, 1)), (MINUTE * 60, (1, 2))] {
         let (stage, old, new) = (after(OLD).await, Runs::default(), Runs::default());
         start(&stage.node("a").await, NEW_JOB, &new, MS).await.drain().await;
         let node = stage.node("a").await;
         let _killed = start(&node, NEW_JOB, &new, takes).await;
         let _standing_by = start(&stage.node("b").await, OLD, &old, MS).await;
-        sleep(MINUTE).await;
+        sleep(MINUTE * 10).await;
         stage.faults.always(Verb::Withdraw, Fault::Error(StoreErrorKind::Unreachable));
         let _ = node.shutdown(Duration::ZERO).await;
         sleep(MINUTE * 4).await;
         assert_eq!(old.all().first().map(|(slot, _, attempt)| (*slot, *attempt)), Some(expected));
+    }
+}
+
+/// No slot of the newer times falls due, so nothing is overdue.
+#[tokio::test(start_paused = true)]
+async fn a_release_that_keeps_crashing_does_not_hold_up_its_rollback() {
+    for (good, bad) in [(OLD, (600, Some("new"))), ((1, None), (600, None))] {
+        let (stage, runs) = (after(good).await, Runs::default());
+        stage.faults.always(Verb::Withdraw, Fault::Error(StoreErrorKind::Unreachable));
+        for id in ["a", "b"] {
+            let node = stage.node(id).await;
+            let _killed = start(&node, bad, &Runs::default(), MS).await;
+            let _ = node.shutdown(Duration::ZERO).await;
+        }
+        let _rolled_back = start(&stage.node("c").await, good, &runs, MS).await;
+        sleep(MINUTE * 3).await;
+        assert_eq!(runs.slots(), [1, 2, 3], "{bad:?}");
     }
 }
 
