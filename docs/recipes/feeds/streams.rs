@@ -145,13 +145,25 @@ async fn a_consumer_that_is_renamed_and_rolled_back_enters_each_payment_once() {
     service.until_paid("{1,2,3}").await;
 
     assert_eq!(election.stop(PATIENCE).await, Stopped::Clean);
+    let move_back = recipe_text!("feed-rename")
+        .replace("'ledger'", "'former'")
+        .replace("'billing'", "'ledger'")
+        .replace("'former'", "'billing'");
+
+    // An outdated row of the former name must not replace the offset.
+    let outdated = format!(
+        "INSERT INTO leasehold.progress (consumer, source, position) VALUES ('ledger', '{STREAM}', '')"
+    );
+    service.stage.sql(&outdated).await;
+    let refusal = service.stage.server.try_sql(&move_back).unwrap_err();
+    assert!(refusal.contains("duplicate key"), "{refusal}");
+    service.stage.sql("DELETE FROM leasehold.progress WHERE consumer = 'ledger'").await;
+
     let _group = service.join().await;
     let stalled = "SELECT count(*) FROM leasehold.progress WHERE error LIKE '%the consumer billing has one%'";
     service.stage.server.until(stalled, "16").await;
     assert_eq!(service.stage.sql(PAYMENTS).await, "{1,2,3}", "I36");
-    let move_back =
-        recipe_text!("feed-rename").replace("'ledger'", "'former'").replace("'billing'", "'ledger'");
-    service.stage.sql(&move_back.replace("'former'", "'billing'")).await;
+    service.stage.sql(&move_back).await;
     service.pay("*", "4").await;
     service.until_paid("{1,2,3,4}").await;
 }
