@@ -20,8 +20,11 @@ pub(super) const TABLE: &str = include_str!("progress.sql");
 pub(crate) const HAS_PROGRESS_TABLE: &str =
     "SELECT pg_catalog.to_regclass($1 OPERATOR(pg_catalog.||) '.progress') IS NOT NULL";
 
-/// A query for the first schema of the `search_path` that exists, or NULL.
-pub(crate) const CURRENT_SCHEMA: &str = "SELECT pg_catalog.current_schema()::pg_catalog.text";
+/// A query for the first schema of the `search_path` that exists, if there is one. It leaves out those of the system:
+/// all environments share `pg_catalog`, and the temporary schema has another name in each session.
+pub(crate) const CURRENT_SCHEMA: &str = "SELECT name::pg_catalog.text \
+    FROM pg_catalog.unnest(pg_catalog.current_schemas(false)) WITH ORDINALITY AS path (name, place) \
+    WHERE NOT pg_catalog.starts_with(name, 'pg_') ORDER BY place LIMIT 1";
 
 const COLUMNS: &str = Row::COLUMNS;
 /// How long a statement waits for a row that an operator's open transaction has locked. It keeps a connection of

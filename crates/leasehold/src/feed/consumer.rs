@@ -34,9 +34,9 @@ const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(500);
 /// * It holds one batch in memory, and a connection to the database only for a transaction.
 ///
 /// # Two environments
-/// On PostgreSQL, an offset belongs to the `current_schema()` of the consumer that has used it first, which is the
-/// first schema of its `search_path` that exists. A consumer with another one stalls. Its log and its metrics always
-/// show that, but the row only at times, because the owner clears it.
+/// On PostgreSQL, an offset belongs to the schema of the consumer that has used it first. That is the first schema of
+/// its `search_path` that exists, apart from `pg_catalog` and `pg_temp`. A consumer with another one stalls. Its log
+/// and its metrics always show that, but the row only at times, because the owner clears it.
 ///
 /// So keep that schema the same in all sessions and deploys, and let code that shares the pool change the path only
 /// with `SET LOCAL`. Environments that differ in nothing but the names in their statements are not told apart, and

@@ -16,7 +16,7 @@ use std::net::SocketAddr;
 const ENTRIES: &str = "SELECT count(*) FROM public.entry";
 const STAGED: &str = "SELECT count(*) FROM staging.entry";
 
-on_each_client!(an_offset_has_one_name, an_offset_has_one_environment);
+on_each_client!(an_offset_has_one_name, an_offset_has_one_environment, system_schemas_name_no_environment);
 
 async fn an_offset_has_one_name(adapter: Adapter) {
     let server = server().await;
@@ -146,4 +146,25 @@ async fn a_quiet_row_of_an_earlier_release_is_taken_over(stage: Stage<'_>) {
     let _staging = stage.spawn_under("staging", &other, 0).await;
     until_refused(&stage).await;
     assert_eq!(stage.server.sql(STAGED), "0", "I36");
+}
+
+/// Both paths begin with `pg_catalog`. The name of the temporary schema differs in each session.
+async fn system_schemas_name_no_environment(adapter: Adapter) {
+    let server = server().await;
+    let stage = Stage::new(&server, adapter).await;
+    let (other, streams) = staging(&stage, server.addr()).await;
+    server.sql(
+        "ALTER ROLE app SET search_path = pg_catalog, pg_temp, public;
+         ALTER ROLE other SET search_path = pg_catalog, staging",
+    );
+    let production = stage.start(&stage.worker(), 1).await;
+    add_numbered(&stage.streams, 5);
+    server.until(ENTRIES, "5").await;
+    drop(production);
+
+    add_numbered(&streams, 8);
+    let _staging = stage.spawn_under("staging", &other, 0).await;
+    server.until(&format!("SELECT ({STALLED}) + ({STAGED}) > 0"), "t").await;
+    assert_eq!(server.sql(STAGED), "0", "I36");
+    until_refused(&stage).await;
 }
