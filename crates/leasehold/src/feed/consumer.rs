@@ -132,8 +132,7 @@ where
     /// apply the same records. Once a consumer has an offset, other names do not matter.
     ///
     /// New consumers that start together need not declare each other. A name does not count if it has begun by
-    /// itself, and either has committed nothing, or began after this replica's node was started. The clocks of the
-    /// two hosts decide that.
+    /// itself after this replica's node was started. The clocks of the two hosts decide that.
     pub fn beside(mut self, consumer: impl Into<String>) -> Self {
         self.settings.beside.push(consumer.into());
         self

@@ -40,11 +40,9 @@ impl<'a> Stamp<'a> {
 /// Returns whether another consumer's row may be that of a former name, for a replica that started at this time.
 ///
 /// A rename needs a deploy. So it cannot be one if the other consumer has begun while this replica was running.
-/// One that has begun by itself and has committed nothing has no record that could be applied twice.
+/// One that has committed nothing counts too, because a rollback would go on from its offset.
 pub(super) fn may_be_of_former_name(row: &Row, replica_started_at: SystemTime) -> bool {
-    let stamp = Stamp::of(row);
-    let is_new =
-        stamp.began.is_some_and(|began| stamp.batch.is_empty() || began >= micros(replica_started_at));
+    let is_new = Stamp::of(row).began.is_some_and(|began| began >= micros(replica_started_at));
     row.position != UNDECIDED && !is_new
 }
 
@@ -88,7 +86,7 @@ mod tests {
             ("5", Some("f0-1"), true),
             ("5", Some("f0-1 began=6"), true),
             ("5", Some("f0-1 began=7"), false),
-            ("", Some(" began=6"), false),
+            ("", Some(" began=6"), true),
             (UNDECIDED, None, false),
         ] {
             assert_eq!(may_be_of_former_name(&row(position, batch_id), started_at), may_be, "{batch_id:?}");

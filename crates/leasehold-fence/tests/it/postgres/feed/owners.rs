@@ -23,6 +23,7 @@ async fn an_offset_has_one_name(adapter: Adapter) {
     let stage = async || Stage::new(&server, adapter).await;
     run_cases!(
         a_name_that_is_rolled_back_stalls_until_its_offsets_are_back(stage().await),
+        a_name_that_has_committed_nothing_may_come_back_too(stage().await),
         new_consumers_of_one_stream_start_together(stage().await),
     );
 }
@@ -71,6 +72,17 @@ async fn a_name_that_is_rolled_back_stalls_until_its_offsets_are_back(mut stage:
     stage.server.sql(MOVE_BACK);
     stage.streams.add(0..2, 1).await;
     stage.assert_copied().await;
+}
+
+/// If the new name started, a rollback would go on from the former one's offset, and apply the record again.
+async fn a_name_that_has_committed_nothing_may_come_back_too(mut stage: Stage<'_>) {
+    drop(stage.start(&stage.worker(), 1).await);
+    stage.streams.add(0..1, 1).await;
+
+    stage.node = Node::builder(stage.node.store().clone()).start().await.unwrap();
+    let _renamed = stage.spawn_under("a", &starting_at_oldest(&stage, "billing"), 0).await;
+    stage.server.until(&format!("SELECT ({STALLED}) + ({ENTRIES})"), "1").await;
+    assert_eq!(stage.server.sql(ENTRIES), "0", "I36");
 }
 
 /// The first has applied all records before the second gets its lease.
