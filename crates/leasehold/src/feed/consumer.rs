@@ -34,9 +34,9 @@ const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(500);
 /// * It holds one batch in memory, and a connection to the database only for a transaction.
 ///
 /// # Two environments
-/// On PostgreSQL, an offset belongs to the `current_schema()` of the consumer that has used it first, which is the
-/// first schema of its `search_path` that exists. A consumer with another one stalls. Its log and its metrics always
-/// show that, but the row only at times, because the owner clears it.
+/// On PostgreSQL, an offset belongs to the schema of the consumer that has used it first. That is the first schema of
+/// its `search_path` that exists, apart from `pg_catalog` and `pg_temp`. A consumer with another one stalls. Its log
+/// and its metrics always show that, but the row only at times, because the owner clears it.
 ///
 /// So keep that schema the same in all sessions and deploys, and let code that shares the pool change the path only
 /// with `SET LOCAL`. Environments that differ in nothing but the names in their statements are not told apart, and
@@ -132,8 +132,7 @@ where
     /// apply the same records. Once a consumer has an offset, other names do not matter.
     ///
     /// New consumers that start together need not declare each other. A name does not count if it has begun by
-    /// itself, and either has committed nothing, or began after this replica's node was started. The clocks of the
-    /// two hosts decide that.
+    /// itself after this replica's node was started. The clocks of the two hosts decide that.
     pub fn beside(mut self, consumer: impl Into<String>) -> Self {
         self.settings.beside.push(consumer.into());
         self

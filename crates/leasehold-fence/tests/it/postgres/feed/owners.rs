@@ -16,13 +16,14 @@ use std::net::SocketAddr;
 const ENTRIES: &str = "SELECT count(*) FROM public.entry";
 const STAGED: &str = "SELECT count(*) FROM staging.entry";
 
-on_each_client!(an_offset_has_one_name, an_offset_has_one_environment);
+on_each_client!(an_offset_has_one_name, an_offset_has_one_environment, system_schemas_name_no_environment);
 
 async fn an_offset_has_one_name(adapter: Adapter) {
     let server = server().await;
     let stage = async || Stage::new(&server, adapter).await;
     run_cases!(
         a_name_that_is_rolled_back_stalls_until_its_offsets_are_back(stage().await),
+        a_name_that_has_committed_nothing_may_come_back_too(stage().await),
         new_consumers_of_one_stream_start_together(stage().await),
     );
 }
@@ -71,6 +72,17 @@ async fn a_name_that_is_rolled_back_stalls_until_its_offsets_are_back(mut stage:
     stage.server.sql(MOVE_BACK);
     stage.streams.add(0..2, 1).await;
     stage.assert_copied().await;
+}
+
+/// If the new name started, a rollback would go on from the former one's offset, and apply the record again.
+async fn a_name_that_has_committed_nothing_may_come_back_too(mut stage: Stage<'_>) {
+    drop(stage.start(&stage.worker(), 1).await);
+    stage.streams.add(0..1, 1).await;
+
+    stage.node = Node::builder(stage.node.store().clone()).start().await.unwrap();
+    let _renamed = stage.spawn_under("a", &starting_at_oldest(&stage, "billing"), 0).await;
+    stage.server.until(&format!("SELECT ({STALLED}) + ({ENTRIES})"), "1").await;
+    assert_eq!(stage.server.sql(ENTRIES), "0", "I36");
 }
 
 /// The first has applied all records before the second gets its lease.
@@ -146,4 +158,25 @@ async fn a_quiet_row_of_an_earlier_release_is_taken_over(stage: Stage<'_>) {
     let _staging = stage.spawn_under("staging", &other, 0).await;
     until_refused(&stage).await;
     assert_eq!(stage.server.sql(STAGED), "0", "I36");
+}
+
+/// Both paths begin with `pg_catalog`. The name of the temporary schema differs in each session.
+async fn system_schemas_name_no_environment(adapter: Adapter) {
+    let server = server().await;
+    let stage = Stage::new(&server, adapter).await;
+    let (other, streams) = staging(&stage, server.addr()).await;
+    server.sql(
+        "ALTER ROLE app SET search_path = pg_catalog, pg_temp, public;
+         ALTER ROLE other SET search_path = pg_catalog, staging",
+    );
+    let production = stage.start(&stage.worker(), 1).await;
+    add_numbered(&stage.streams, 5);
+    server.until(ENTRIES, "5").await;
+    drop(production);
+
+    add_numbered(&streams, 8);
+    let _staging = stage.spawn_under("staging", &other, 0).await;
+    server.until(&format!("SELECT ({STALLED}) + ({STAGED}) > 0"), "t").await;
+    assert_eq!(server.sql(STAGED), "0", "I36");
+    until_refused(&stage).await;
 }
