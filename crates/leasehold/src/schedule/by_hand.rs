@@ -162,7 +162,7 @@ async fn run_and_record(
     let author = Settings::author(FIRST_LANE, term, settings.now());
     let finish = |ledger: &mut Ledger, _| {
         job_end.record(ledger, begun.slot, |ledger| {
-            ledger.finish_by_hand(&author, begun.slot, job_end.stored_outcome.clone())
+            ledger.finish_by_hand(&author, begun.slot, job_end.stored_outcome.clone());
         });
         ledger.keep_output(&author, begun.slot, &job_end.output);
         if is_backfill && is_done {
