@@ -5,11 +5,11 @@
 //! from a deploy.
 //!
 //! Each line has a *roster*, a list in the store whose entries expire. A process keeps an entry there, with
-//! short hashes of its host and file, and of the job with its variables. A job may start beside other variables
-//! if one of these holds:
+//! short hashes of its host and file, and of the job with its variables. What it has had before stays for a day. A
+//! job may start beside other variables if one of these holds:
 //!
-//! * This host has had the line in this file within the last day. So the file was edited.
-//! * Another process has had the same variables within the last day. So this is one more host of its crontab.
+//! * One host has had both sets of variables in one file. So they are two versions of that file.
+//! * Another process runs the same variables. So this is one more host of its crontab.
 //! * Its revision is higher, which says that it is meant to replace the others.
 //!
 //! A process writes its entry before it reads the others, so of two that start together at least one is refused.
@@ -86,16 +86,27 @@ impl Claim {
 
     /// Returns whether the other entries of its roster keep this job from starting.
     fn has_rival(&self, others: &[Candidacy]) -> bool {
-        let mut has_rival = false;
-        for entry in others {
-            let Some(other) = Self::parse(entry) else { continue };
-            let is_same_crontab = other.source == self.source || other.command == self.command;
-            if is_same_crontab && !Stage::Applying.is_of(entry) {
-                return false;
-            }
-            has_rival |= !is_same_crontab && !Stage::Left.is_of(entry) && other.revision >= self.revision;
+        let claims = |is_wanted: fn(&Candidacy) -> bool| -> Vec<Self> {
+            others.iter().filter(|entry| is_wanted(entry)).filter_map(Self::parse).collect()
+        };
+        if claims(|entry| Stage::Running.is_of(entry)).iter().any(|other| other.command == self.command) {
+            return false;
         }
-        has_rival
+
+        let admitted = claims(|entry| !Stage::Applying.is_of(entry));
+        let has_had = |source: u32, command: u32| {
+            admitted.iter().any(|claim| claim.source == source && claim.command == command)
+        };
+        let is_version_of_ours = |other: &Self| {
+            other.source == self.source
+                || other.command == self.command
+                || has_had(self.source, other.command)
+                || admitted
+                    .iter()
+                    .any(|claim| claim.command == self.command && has_had(claim.source, other.command))
+        };
+        let present = claims(|entry| !Stage::Left.is_of(entry));
+        present.iter().any(|other| other.revision >= self.revision && !is_version_of_ours(other))
     }
 }
 
@@ -160,9 +171,14 @@ async fn publish(store: StoreHandle, mut entries_rx: watch::Receiver<Vec<Candida
     let mut published: Vec<Candidacy> = Vec::new();
     loop {
         let running = entries_rx.borrow_and_update().clone();
-        let names: HashSet<_> = running.iter().map(|entry| &entry.name).collect();
-        let left = published.iter().filter(|entry| !names.contains(&entry.name));
-        let mut entries: Vec<_> = left.map(|entry| Stage::Left.apply(entry)).collect();
+        let claims: HashSet<_> = running.iter().map(|entry| (&entry.name, &entry.replica)).collect();
+        let lines: HashSet<_> = running.iter().map(|entry| &entry.name).collect();
+        let mut entries = Vec::new();
+        for entry in published.iter().filter(|entry| !claims.contains(&(&entry.name, &entry.replica))) {
+            // If only its variables have changed, the new entry has this id.
+            let id = if lines.contains(&entry.name) { AttemptId::random() } else { entry.id };
+            entries.push(Stage::Left.apply(&Candidacy { id, ..entry.clone() }));
+        }
         entries.extend(running.iter().map(|entry| Stage::Running.apply(entry)));
 
         let mut result = Ok(());
@@ -241,8 +257,9 @@ impl Applicant {
         let highest = others.iter().filter_map(Claim::parse).map(|other| other.revision).max().unwrap_or(0);
         Some(job.error(format_args!(
             "job {} already runs from another file or host, with other variables. To run both, add --prefix \
-             NAME/ here, or name this job with `# leasehold: NAME`. To replace the other, add --defaults \
-             '--revision {}'. If this file is outdated, update it",
+             NAME/ here, or name this job with `# leasehold: NAME`. To replace the other, write \
+             `# leasehold: --defaults --revision {}` above the job, in place of any other revision. If this file \
+             is outdated, update it",
             job.cron.holding.name,
             highest.saturating_add(1)
         )))

@@ -246,6 +246,21 @@ fn a_deploy_that_changes_a_variable_keeps_the_job_and_runs_no_slot_twice() {
     }
 }
 
+/// The second could not know that the first had not stopped for good.
+#[test]
+fn a_crontab_that_returns_beside_one_with_other_variables_is_refused() {
+    let store = Store::new();
+    let mut north = start(&store, "north", &with_variable("", "north"), &[]);
+    wait_for_runs(&store, "north", 1);
+    north.stop();
+    let _south = start(&store, "south", &with_variable("", "south"), &[]);
+    wait_for_runs(&store, "south", 1);
+
+    let mut north = restart(&store, "north", &[]);
+    north.expect_error("other variables");
+    assert_eq!(north.code(), 64);
+}
+
 #[test]
 fn a_new_host_may_change_a_variable_once_the_others_have_stopped() {
     let store = Store::new();
