@@ -253,7 +253,8 @@ fn check_persistence(properties: &ServerProperties<'_>, findings: &mut Vec<Findi
     if is_append_only == Some(false) {
         let text = if properties.get("save").is_none_or(|save| !save.is_empty()) {
             "The server saves only snapshots. A restart loses all leases acquired since the last one, so no \
-             lease is granted for a ttl afterwards. Set appendonly to yes, and appendfsync to always."
+             lease is granted for a ttl afterwards. Until the first snapshot, a new process notices a restart only if \
+             this user has +config|get and +bgsave. Set appendonly to yes, and appendfsync to always."
         } else {
             "The server saves nothing to disk. A restart loses all leases, and a process that starts afterwards can \
              acquire one while it is still held. Set appendonly to yes, and appendfsync to always."
