@@ -6,7 +6,8 @@
 //! two never wait for each other.
 
 use crate::{client::handle::StoreHandle, presence::Share};
-use leasehold_core::{Candidacy, LeaseName, StoreError};
+use futures_util::future::try_join;
+use leasehold_core::{Candidacy, LeaseName, StoreError, StoreErrorKind, Verb};
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
 
@@ -32,10 +33,15 @@ pub(super) async fn wait_for_group(store: StoreHandle, name: LeaseName, on_wait:
     // A name that leaves no room for the suffix is too long for a group.
     let Ok(members) = LeaseName::new(format!("{name}/members")) else { return };
     let wake_up = store.capabilities().wake_up;
-    // A roster that fails must not stop an election. A group that was missed gives way when it sees the lease
-    // held.
-    let Ok(Ok(roster)) = timeout(MIN_ROSTER_TIMEOUT.max(wake_up), store.candidates(&members)).await else {
-        return;
+    let mut roster = match timeout(MIN_ROSTER_TIMEOUT.max(wake_up), store.candidates(&members)).await {
+        Ok(Ok(roster)) if roster.iter().any(|entry| Share::of(entry).is_some()) => roster,
+        Ok(Ok(_)) => return,
+        // A roster that fails must not stop an election, so the shards' leases decide. If they fail too, a group
+        // is missed, and gives way when it sees the lease held.
+        _ => match timeout(store.limit(Verb::Candidates), has_held_shards(&store, &name)).await {
+            Ok(Ok(true)) => Vec::new(),
+            _ => return,
+        },
     };
     let mut group = read_group(&store, &name, &roster).await.unwrap_or(Group::Works);
     if group != Group::Idle {
@@ -50,34 +56,34 @@ pub(super) async fn wait_for_group(store: StoreHandle, name: LeaseName, on_wait:
     }
     while group == Group::Works {
         sleep(MIN_POLL_INTERVAL.max(wake_up)).await;
-        if let Ok(roster) = store.candidates(&members).await {
-            group = read_group(&store, &name, &roster).await.unwrap_or(Group::Works);
-        }
+        roster = store.candidates(&members).await.unwrap_or(roster);
+        group = read_group(&store, &name, &roster).await.unwrap_or(Group::Works);
     }
 }
 
-/// Sends no request if `roster` has no members.
 async fn read_group(
     store: &StoreHandle,
     name: &LeaseName,
     roster: &[Candidacy],
 ) -> Result<Group, StoreError> {
-    let shares: Vec<_> = roster.iter().filter_map(Share::of).collect();
-    if shares.is_empty() {
-        return Ok(Group::Idle);
-    }
     if let Some(claim) = store.inspect(name).await?.claim() {
         return Ok(if claim.replica.is_shared() { Group::HoldsLease } else { Group::Idle });
     }
-    if shares.iter().any(|share| *share != Share::Draining) {
+    // Without a layout, the roster has the candidates for an ordinary lease that is named like it.
+    let has_takers = roster.iter().filter_map(Share::of).any(|share| share != Share::Draining);
+    if has_takers && !store.list(&format!("{name}/layout/")).await?.is_empty() {
         return Ok(Group::Works);
     }
-    // Members that are leaving may still have shards.
-    for kind in ["shard", "partition"] {
-        let records = store.list(&format!("{name}/{kind}/")).await?;
-        if records.iter().flatten().any(|record| record.claim().is_some()) {
-            return Ok(Group::Works);
-        }
-    }
-    Ok(Group::Idle)
+    // Members may still have shards while they leave, and after their entries in the roster have expired.
+    Ok(if has_held_shards(store, name).await? { Group::Works } else { Group::Idle })
+}
+
+async fn has_held_shards(store: &StoreHandle, name: &LeaseName) -> Result<bool, StoreError> {
+    let [shards, partitions] = ["shard", "partition"].map(|kind| format!("{name}/{kind}/"));
+    let (shards, partitions) = match try_join(store.list(&shards), store.list(&partitions)).await {
+        // An election needs no right to list, and would otherwise wait for ever.
+        Err(error) if *error.kind() == StoreErrorKind::Denied => return Ok(false),
+        result => result?,
+    };
+    Ok(shards.iter().chain(&partitions).flatten().any(|record| record.claim().is_some()))
 }

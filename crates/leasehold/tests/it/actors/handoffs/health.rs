@@ -222,14 +222,15 @@ async fn an_unfit_leader_that_cannot_dial_hands_over_through_a_slow_store() {
     for id in ["a", "b"] {
         let (player, (sender, own)) = (player(&stage, id).await, watch::channel(None));
         player.faults.everything(&leasehold_testkit::Fault::Slow(4900 * MS));
+        // The look for a group of the election's name must not shift the renewals.
+        player.faults.next(leasehold::store::Verb::Candidates, [leasehold_testkit::Fault::None]);
         let election = player
             .node
             .election("l")
             .ttl(6 * TTL)
             .health(Health::new(own, |_| Box::pin(std::future::pending())));
         replicas.push((election.lead(obliging).await.unwrap(), sender, player));
-        // An election first waits a second for the roster of a group with its name.
-        sleep(31 * SECOND).await;
+        sleep(30 * SECOND).await;
     }
     replicas[0].1.send_replace(expired());
     sleep(90 * SECOND).await;

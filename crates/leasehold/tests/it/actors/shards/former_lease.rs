@@ -372,6 +372,53 @@ async fn an_election_waits_for_the_shards_of_a_crashed_member_only_until_they_ex
     assert_eq!(workers.at_rest().await, [1, 0]);
 }
 
+#[tokio::test(start_paused = true)]
+async fn an_election_waits_for_shards_that_outlast_the_roster_entry_of_their_member() {
+    let stage = Stage::new();
+    let workers = Workers::default();
+    let (node, faults, _) = stage.apart("old").await;
+    // A member that is cut off does not hear of the election's term.
+    faults.always(Verb::Watch, Fault::Deaf);
+    let recorded = workers.clone();
+    // An entry of the roster lasts a minute at most.
+    let group = node.shards("feeds", 4).ttl(18 * TTL);
+    let _shards = group.lead(move |_, term| recorded.clone().work(SHARD, term)).await.unwrap();
+    assert_eq!(workers.at_rest().await, [0, 4]);
+    let _election = workers.elect(&stage.node("new").await).await;
+    faults.everything(&Fault::Hang);
+    sleep(18 * TTL).await;
+    assert_eq!(workers.at_rest().await, [1, 0]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_election_waits_for_shards_although_its_first_read_is_slow_or_fails() {
+    for fault in [Fault::Slow(2 * SECOND), Fault::Error(leasehold_core::StoreErrorKind::Unreachable)] {
+        let stage = Stage::new();
+        let workers = Workers::default();
+        let _shards = workers.join(&stage.node("old").await, false).await;
+        assert_eq!(workers.at_rest().await, [0, 4]);
+        let (node, faults, _) = stage.apart("new").await;
+        faults.next(Verb::Candidates, [fault]);
+        let _election = workers.elect(&node).await;
+        assert_eq!(workers.at_rest().await, [0, 4]);
+        assert_eq!(workers.record().terms.len(), 4, "the shards were disturbed");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_election_takes_the_candidates_of_another_election_for_no_group() {
+    let stage = Stage::new();
+    let mut others = Vec::new();
+    for id in ["leader", "standby"] {
+        let election = stage.node(id).await.election("feeds/members").priority(5);
+        others.push(election.lead(|term| Workers::default().work(SINGLE, term)).await.unwrap());
+    }
+    sleep(TTL).await;
+    let workers = Workers::default();
+    let _election = workers.elect(&stage.node("new").await).await;
+    assert_eq!(workers.at_rest().await, [1, 0]);
+}
+
 /// A rolling deploy stops the old form only when the new one is ready.
 #[tokio::test(start_paused = true)]
 async fn an_election_that_waits_for_shards_warms_up() {
