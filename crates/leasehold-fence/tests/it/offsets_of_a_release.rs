@@ -13,7 +13,7 @@ const SQLITE: &str = include_str!("../../testdata/402b3d5/offsets.sqlite.sql");
 const POSTGRES: &str = include_str!("../../testdata/402b3d5/offsets.postgres.sql");
 
 /// `change` runs an `UPDATE` of the offsets, and is given the text after its `SET`.
-async fn assert_goes_on(database: impl Destination + Clone + Sync, change: impl Fn(&str)) {
+async fn assert_goes_on(database: impl Destination + Sync, change: impl Fn(&str)) {
     let redis = Redis::new().start().await.unwrap();
     // The entries of the script, and then a further one in the first stream.
     for (stream, numbers) in STREAMS.into_iter().zip([&["1", "2", "3"][..], &["11", "x", "13"], &["21"]]) {

@@ -41,7 +41,7 @@ impl<Tx: Send> Handler<Tx, Entry, Vec<u32>> for Applied {
 pub(crate) async fn consume(
     node: &Node,
     redis: &str,
-    database: impl Destination + Clone + Sync,
+    database: impl Destination + Sync,
     applied: Applied,
 ) -> Shards {
     let redis = Connection::from_url(redis).unwrap();
