@@ -172,8 +172,9 @@ fill() {
 }
 
 fill "sqlite:$dir/app.db" 1577836800000 32503680000000
+# Newer shells dump lines that they refuse to read into a database with tables.
 sqlite3 "$dir/app.db" "SELECT format('PRAGMA application_id = %d; PRAGMA user_version = %d;', application_id, user_version)
-  FROM pragma_application_id, pragma_user_version" .dump |
+  FROM pragma_application_id, pragma_user_version" .dump | sed -E '/^PRAGMA writable_schema|^CREATE TABLE IF NOT EXISTS sqlite_/d' |
   sed "s/$(</proc/sys/kernel/random/boot_id)/an earlier boot/; s|$dir/||" >"$here/$RELEASE/sqlite.sql"
 
 fill "$postgres" "date '2020-01-01'" "date '3000-01-01'"

@@ -323,8 +323,6 @@ INSERT INTO leasehold_entity_task_run VALUES('inbox','web-2','[[10,0,928]]',1799
 INSERT INTO leasehold_entity_task_run VALUES('journal','web-3','[[24,0,1689]]',1799170893944);
 CREATE TABLE leasehold_entity_revision (revision INTEGER NOT NULL) STRICT;
 INSERT INTO leasehold_entity_revision VALUES(2);
-PRAGMA writable_schema=ON;
-CREATE TABLE IF NOT EXISTS sqlite_sequence(name,seq);
 DELETE FROM sqlite_sequence;
 INSERT INTO sqlite_sequence VALUES('entry',296);
 INSERT INTO sqlite_sequence VALUES('leasehold_entity_message',24);
@@ -352,5 +350,4 @@ CREATE INDEX leasehold_entity_history_expires_at ON leasehold_entity_history (ex
 CREATE INDEX leasehold_entity_message_failing ON leasehold_entity_message (kind, key)
   WHERE failures > 0 AND due_at IS NOT NULL;
 CREATE INDEX leasehold_entity_alarm_failing ON leasehold_entity_alarm (kind, key) WHERE failures > 0;
-PRAGMA writable_schema=OFF;
 COMMIT;

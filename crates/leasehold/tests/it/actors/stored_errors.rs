@@ -86,7 +86,10 @@ async fn a_ledger_keeps_no_error_but_the_caller_and_the_hook_get_it() {
         let stage = Stage::new();
         let node = failing_node(&stage, keeps_errors).await;
         let (failures_tx, mut failures) = mpsc::unbounded_channel();
-        let hook = move |failure| ready(failures_tx.send(failure).unwrap());
+        let hook = move |failure| {
+            failures_tx.send(failure).unwrap();
+            ready(())
+        };
         let external = node.schedule("external", AtLeastOnce::attempts(2)).on_failure(hook);
         let outcome = external.run_slot(Slot::from_unix(1_767_225_600), move |_| fail_or_panic(panics)).await;
         let Ok(Failure::GivenUp { run, .. }) = failures.try_recv() else { panic!("the hook was not called") };
