@@ -50,7 +50,7 @@ const CASES: [&str; 11] = [
 #[test]
 #[ignore = "takes long"]
 fn each_change_of_leader_has_a_trace_that_agrees_with_its_events() {
-    let findings = search_and_shrink(crate::seeds(5), simulate);
+    let findings = search_and_shrink(crate::seeds(20), simulate);
     if let Some(failure) = findings.failure {
         panic!("{failure}");
     }

@@ -46,7 +46,7 @@ fn the_others_balance_beside_a_member_that_cannot_warm_up() {
 
 #[test]
 #[ignore = "takes long"]
-fn a_broken_release_shows_its_error_at_the_first_step_and_still_takes_what_is_left() {
+fn a_broken_release_is_quarantined_at_the_first_step_and_still_takes_what_is_left() {
     run(seeds(2), async |cluster| {
         let tenants = Tenants::start(cluster, 2, 8, Release::default()).await;
         let (warm_up, error) = choose(cluster, &[(WarmUp::Fails, "no route"), (WarmUp::Panics, "no cache")]);
@@ -54,7 +54,8 @@ fn a_broken_release_shows_its_error_at_the_first_step_and_still_takes_what_is_le
         sleep(2 * SECOND).await;
         cluster.stop("r1").await;
         let causes = quarantines(cluster).await?;
-        assert!(causes.len() == 1 && causes["r3"].contains(error), "{causes:?}");
+        assert!(causes.len() == 1 && causes["r3"].contains("the log of replica r3"), "{causes:?}");
+        assert!(!causes["r3"].contains(error), "the user's error is in the store: {causes:?}");
         cluster.stop("r2").await;
         tenants.until_read(15 * SECOND).await;
         Ok(())
