@@ -12,7 +12,7 @@ use std::{
 };
 
 /// Lets a swap send its read, and does not poll it again when the answer arrives.
-async fn pause_after_read(mut swap: Pin<&mut impl Future>) {
+async fn pause_after_read(mut swap: Pin<&mut impl Future>, driver: &impl Driver, key: &Key) {
     let mut has_read = false;
     poll_fn(|cx| {
         if std::mem::replace(&mut has_read, true) {
@@ -22,6 +22,8 @@ async fn pause_after_read(mut swap: Pin<&mut impl Future>) {
         Poll::Pending
     })
     .await;
+    // A session is served in order. Without this, another session's removal could overtake that read.
+    driver.get(from_ref(key)).await.remove(0).unwrap().unwrap();
 }
 
 pub(crate) async fn a_write_misses_a_lease_that_was_removed_and_created_again_since_its_read(
@@ -37,7 +39,7 @@ pub(crate) async fn a_write_misses_a_lease_that_was_removed_and_created_again_si
         let unchanged = Condition::Unchanged { version: entry.version, live: false };
         let write = [Swap::put(key.clone(), unchanged.clone(), entry.value, None)];
         let mut writing = pin!(paused.driver().compare_and_swap(&write));
-        pause_after_read(writing.as_mut()).await;
+        pause_after_read(writing.as_mut(), paused.driver(), &key).await;
 
         let removal = other.driver().compare_and_swap(&[Swap::delete(key.clone(), unchanged)]).await;
         assert!(matches!(removal[..], [Ok(Swapped::Done(_))]), "{removal:?}");
@@ -65,7 +67,7 @@ pub(crate) async fn a_renewal_misses_a_lease_that_was_removed_and_created_again_
     paused.driver().get(from_ref(&key)).await.remove(0).unwrap().unwrap();
     let renewal = [Swap::extend(key.clone(), version, Duration::from_secs(1))];
     let mut renewing = pin!(paused.driver().compare_and_swap(&renewal));
-    pause_after_read(renewing.as_mut()).await;
+    pause_after_read(renewing.as_mut(), paused.driver(), &key).await;
 
     let removal = other.driver().compare_and_swap(&[Swap::delete(key.clone(), Condition::Always)]).await;
     assert!(matches!(removal[..], [Ok(Swapped::Done(_))]), "{removal:?}");
