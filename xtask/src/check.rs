@@ -10,10 +10,11 @@ use crate::gate::{self, OK, Step, Verdict, cargo, words};
 use crate::setup::{Outcome, Package};
 use crate::{step, tools};
 
-const NO_TOOL: Verdict = "skipped: its tool cannot be installed; the cause and the remedy are above";
+pub(crate) const NO_TOOL: Verdict =
+    "skipped: its tool cannot be installed; the cause and the remedy are above";
 
 /// Cheap and frequent failures come first.
-const STEPS: [Step; 11] = [
+const STEPS: [Step; 12] = [
     ("merges", merges),
     ("fmt", fmt),
     ("circles", crate::circles::check),
@@ -25,6 +26,7 @@ const STEPS: [Step; 11] = [
     ("book", book),
     ("links", links),
     ("snapshots", crate::compat::snapshots),
+    ("msvc", crate::cross::msvc),
 ];
 
 /// Runs the steps named, or all.
@@ -143,7 +145,7 @@ fn links() -> Result<Verdict> {
     Ok(OK)
 }
 
-fn tool(package: &Package) -> Result<Option<PathBuf>> {
+pub(crate) fn tool(package: &Package) -> Result<Option<PathBuf>> {
     match package.ready()? {
         Outcome::Ready(program) => Ok(Some(program)),
         Outcome::Missing(why) => {

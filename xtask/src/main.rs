@@ -2,14 +2,14 @@
 //!
 //! | file | what it holds |
 //! |---|---|
-//! | `check` | the gate of every change: unfinished merges, format, imports, shared features, lints, docs, released names, dependencies, book, links, snapshots |
+//! | `check` | the gate of every change: unfinished merges, format, imports, shared features, lints, docs, released names, dependencies, book, links, snapshots, types on Windows |
 //! | `release` | the gate of a release: features, macOS, Windows, compatibility, packages, scenarios, the extended tests, seeded faults |
 //! | `gate` | runs the steps of a gate, and prints the summary |
 //! | `circles` | a step of `check`: circles of imports between modules |
 //! | `manual` | a part of the step `book` of `check`: the links and release numbers that a page for users must not have |
 //! | `notices` | the licences of the dependencies, for the archive and the image |
 //! | `package` | a step of `release`: the packages, used from outside the checkout |
-//! | `macos` | a step of `release`: the code for macOS, checked by the compiler |
+//! | `cross` | steps of `check` and `release`: the code for Windows and macOS, checked by the compiler |
 //! | `windows` | a step of `release`: the libraries for Windows, tested under Wine |
 //! | `compat` | the comparison with earlier releases |
 //! | `cache` | the programs and figures of earlier releases, kept outside of `target` |
@@ -32,10 +32,10 @@ mod chaos;
 mod check;
 mod circles;
 mod compat;
+mod cross;
 mod features;
 mod fix;
 mod gate;
-mod macos;
 mod manual;
 mod notices;
 mod package;
@@ -66,7 +66,7 @@ Usage: cargo xtask <VERB>
   test --extended [ARG…]
                   the tests that only a release needs: mixed fleets, other server versions, slow servers, chaos
   check [STEP…]   what every change must pass beside the tests. Steps, all by default:
-                  merges fmt circles unified clippy rustdoc api deny book links snapshots
+                  merges fmt circles unified clippy rustdoc api deny book links snapshots msvc
   release [STEP…] what a release must pass beyond `test` and `check`. Steps, all by default:
                   quick features macos windows semver package scenarios extended postgres faults
   fix             format, and apply the lint fixes a machine can make

@@ -9,7 +9,7 @@ use crate::gate::{self, OK, Step, Verdict, cargo};
 use crate::results::{self, Results};
 use crate::step::{self, Stopwatch};
 use crate::test::{self, Tier};
-use crate::{bench, compat, macos, package, servers, windows};
+use crate::{bench, compat, cross, package, servers, windows};
 
 /// The line of the results with this name has the seed in place of a verdict.
 const FIRST_SEED: &str = "first seed of faults";
@@ -17,7 +17,7 @@ const FIRST_SEED: &str = "first seed of faults";
 const STEPS: [Step; 10] = [
     ("quick", quick),
     ("features", features),
-    ("macos", macos::check),
+    ("macos", cross::macos),
     ("windows", windows::check),
     ("semver", compat::semver),
     ("package", package::run),

@@ -20,6 +20,10 @@ pub(crate) const LYCHEE: Package = Package::conda("lychee", &["lychee=0.23.0"], 
 pub(crate) const RUST_MACOS: Package =
     Package::conda("rust-macos", &["rust=1.96.0", "rust-std-aarch64-apple-darwin=1.96.0"], &["rustc"]);
 
+/// Checks the libraries for Windows. It is older than the workspace's Rust for the same reason.
+pub(crate) const RUST_MSVC: Package =
+    Package::conda("rust-msvc", &["rust=1.96.0", "rust-std-x86_64-pc-windows-msvc=1.96.0"], &["rustc"]);
+
 /// Builds the code for Windows. conda-forge has no standard library for MinGW, so cargo builds it from
 /// source.
 pub(crate) const RUST_WINDOWS: Package =

@@ -1,0 +1,60 @@
+//! The compiler checks the code for other systems. Nothing is linked or run, so it needs none of their tools.
+
+use std::fs;
+use std::os::unix::fs::PermissionsExt;
+use std::path::Path;
+
+use anyhow::{Result, bail};
+
+use crate::check::{NO_TOOL, tool};
+use crate::gate::{OK, Verdict, words};
+use crate::setup::Outcome;
+use crate::{step, tools};
+
+/// Stands in for the C compiler. The C code of the dependencies needs the system's headers, and a check never
+/// reads its objects.
+const EMPTY_COMPILER: &str = r#"#!/bin/sh
+# A compiler that accepts this is taken for Microsoft's.
+if [ "$1" = '-?' ]; then exit 1; fi
+while [ $# -gt 1 ]; do
+    if [ "$1" = -o ]; then : > "$2"; fi
+    shift
+done
+"#;
+
+/// The step `macos` of `release`.
+pub(crate) fn macos() -> Result<Verdict> {
+    let rustc = match tools::RUST_MACOS.ready()? {
+        Outcome::Ready(rustc) => rustc,
+        Outcome::Missing(why) => bail!(why),
+    };
+    check(&rustc, "aarch64-apple-darwin", "--workspace --all-targets")?;
+    Ok("ok; nothing was linked or run")
+}
+
+/// The step `msvc` of `check`, for each library that is promised for Windows.
+pub(crate) fn msvc() -> Result<Verdict> {
+    let Some(rustc) = tool(&tools::RUST_MSVC)? else { return Ok(NO_TOOL) };
+    check(&rustc, "x86_64-pc-windows-msvc", "--package leasehold-windows-tests --features all-libraries")?;
+    Ok(OK)
+}
+
+fn check(rustc: &Path, target: &str, selection: &str) -> Result<()> {
+    // The build has its own folder, because two compilers would replace each other's build scripts.
+    let folder = crate::target().join("cross");
+    let compiler = folder.join("empty-cc");
+    fs::create_dir_all(&folder)?;
+    fs::write(&compiler, EMPTY_COMPILER)?;
+    fs::set_permissions(&compiler, fs::Permissions::from_mode(0o755))?;
+
+    let mut cargo = step::cargo();
+    cargo.args(words("check --locked --keep-going --target")).arg(target).args(words(selection));
+    // This compiler is older than the manifests ask for.
+    cargo.arg("--ignore-rust-version");
+    cargo.arg("--target-dir").arg(folder).env("RUSTC", rustc);
+    let target = target.replace('-', "_");
+    cargo.env(format!("CC_{target}"), compiler).env(format!("AR_{target}"), "ar");
+    // The general variables would replace the flags of the target.
+    cargo.env_remove("RUSTFLAGS").env_remove("CARGO_ENCODED_RUSTFLAGS");
+    step::run(cargo.env(format!("CARGO_TARGET_{}_RUSTFLAGS", target.to_uppercase()), "--deny=warnings"))
+}
