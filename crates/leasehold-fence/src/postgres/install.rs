@@ -62,7 +62,7 @@ pub(crate) fn marks() -> Objects {
     ];
     Objects {
         name: "marks",
-        revision: 1,
+        revision: 2,
         script: files.concat().replace("@holders@", &holders("l.virtualtransaction = ANY (xacts)")),
         // Functions without a stamp serve too, if they have the queue.
         usable: "to_regproc('@schema@.lock_mark') IS NOT NULL AND to_regclass('@schema@.slot_mark') IS NOT NULL",
@@ -73,6 +73,6 @@ pub(crate) fn marks() -> Objects {
 mod tests {
     #[test]
     fn a_change_of_the_sql_raises_the_revision() {
-        super::marks().assert_revision_describes_script(&[3_932_729_354]);
+        super::marks().assert_revision_describes_script(&[3_932_729_354, 4_141_755_848]);
     }
 }

@@ -16,7 +16,8 @@ BEGIN
 END$$;
 
 -- How long a writer waits for a mark. It gives up before its statement_timeout, whose error would name nobody.
-CREATE OR REPLACE FUNCTION @schema@.wait_limit() RETURNS interval LANGUAGE sql SET search_path = pg_catalog, pg_temp
+-- It has the search path of its callers. With a setting of its own, it could not be inlined, and each call would be planned.
+CREATE OR REPLACE FUNCTION @schema@.wait_limit() RETURNS interval LANGUAGE sql
 AS $$
   SELECT least(coalesce(nullif(current_setting('lock_timeout')::interval, '0'), '30 s'),
     nullif(current_setting('statement_timeout')::interval, '0') * 0.9)

@@ -83,12 +83,25 @@ async fn the_owner_replaces_an_earlier_revision_and_what_has_changed_under_the_s
     }
 }
 
-/// That release puts its functions back, or fails for lack of rights, if it misses one of their bodies.
+/// A raise calls it seven times. If the server plans each call, that is nearly half of the cost.
+#[tokio::test]
+#[ignore = "needs PostgreSQL"]
+async fn an_upgrade_lets_the_server_inline_the_wait_limit() {
+    let server = server().await;
+    let is_called = || server.sql(&format!("EXPLAIN VERBOSE {WAIT_LIMIT}")).contains("wait_limit");
+    restore(&server, LAST_RELEASE);
+    assert!(is_called());
+    install(Adapter::Tokio, &server, "keeper").await.unwrap();
+    assert!(!is_called());
+}
+
+/// That release puts its functions back, or fails for lack of rights, if it misses one of their bodies. It reads the
+/// settings only of those that have their owner's rights.
 #[tokio::test]
 #[ignore = "needs PostgreSQL"]
 async fn an_upgrade_keeps_every_body_of_0_1_12_and_waits_for_no_job() {
     const BODIES: &str =
-        "SELECT md5(string_agg(concat(proname, proconfig, prosrc), '' ORDER BY oid)) FROM pg_proc
+        "SELECT md5(string_agg(concat(proname, CASE WHEN prosecdef THEN proconfig END, prosrc), '' ORDER BY oid)) FROM pg_proc
         WHERE pronamespace = 'leasehold'::regnamespace
           AND oid < coalesce(to_regproc('leasehold.marks_revision')::oid, 4294967295::oid)";
     let server = server().await;
