@@ -387,12 +387,13 @@ impl Connect for PostgresDriver {
         if config.migrates {
             layout::lay_out(&pool.server).await?;
         }
-        layout::check_tables(&pool).await?;
+        let connection = pool.renewal_slot().connection(&pool.server).await?;
 
-        // The diagnosis also detects a pooler. It is sent second, so that it cannot delay the version check.
+        // The diagnosis also detects a pooler. It is sent second, so that it cannot delay the layout's check.
         // Its findings are only logged, so its failure does not keep the store from opening.
         let diagnosis = async { Ok(diagnose::diagnose(&pool).await.unwrap_or_default()) };
-        let ((), findings) = Box::pin(try_join(layout::check_version(&pool), diagnosis)).await?;
+        let check = layout::check(&connection, config.schema());
+        let ((), findings) = Box::pin(try_join(check, diagnosis)).await?;
         for finding in findings {
             finding.log(&config.address());
         }
