@@ -138,7 +138,7 @@ impl<D: Topics, T> Relay<D, T> {
     /// # Stalls and outages
     /// Outages of the database are waited out. The copying stalls for the same gaps as
     /// [a consumer](crate::topic::Subscription::consumer), and shows that in the same ways. Records that are already
-    /// queued, up to the offset, are still delivered. To replay the topic, set the position to `0`.
+    /// queued, up to the offset, are still delivered. To replay the topic, use `leasehold feed rewind`.
     ///
     /// # Errors
     /// * A setting is out of its range, or the term is over.
