@@ -387,13 +387,12 @@ impl Connect for PostgresDriver {
         if config.migrates {
             layout::lay_out(&pool.server).await?;
         }
-        let connection = pool.renewal_slot().connection(&pool.server).await?;
+        layout::check_tables(&pool).await?;
 
-        // The diagnosis also detects a pooler. It is sent second, so that it cannot delay the layout's check.
+        // The diagnosis also detects a pooler. It is sent second, so that it cannot delay the version check.
         // Its findings are only logged, so its failure does not keep the store from opening.
         let diagnosis = async { Ok(diagnose::diagnose(&pool).await.unwrap_or_default()) };
-        let check = layout::check(&connection, config.schema());
-        let ((), findings) = Box::pin(try_join(check, diagnosis)).await?;
+        let ((), findings) = Box::pin(try_join(layout::check_version(&pool), diagnosis)).await?;
         for finding in findings {
             finding.log(&config.address());
         }

@@ -9,10 +9,10 @@ use crate::{
     config::{Config, Schema},
     connection::Connection,
     error::{Fault, NOT_LAID_OUT},
+    pool::Pool,
     server::Server,
     statements::{Access, Effect, Statement, Statements, unless_hidden},
 };
-use futures_util::future::join;
 use leasehold_core::{StoreError, StoreErrorKind, Verb, driver::DriverError, format::not_migrated};
 use leasehold_fence::postgres::{Identifier, marks_sql};
 use leasehold_postgres_locks::work::FLUSH;
@@ -188,12 +188,22 @@ pub(crate) fn lagging_sequence(schema: &Schema) -> String {
     )
 }
 
-/// Checks that the schema has the tables of a store, with the layout of this program.
-///
-/// This is [`inspect_schema`] in one round trip. The read of the version may fail, so it must not be in a transaction.
-pub(crate) async fn check(connection: &Arc<Connection>, schema: &Schema) -> Result<(), DriverError> {
-    let (catalog, version) = join(read_catalog(connection, schema), read_version(connection, schema)).await;
-    Ok(catalog?.map_or(version, Ok)?.check(schema)?)
+/// Checks that the schema has the tables of a store. The store is usable if [`check_version`] then succeeds
+/// too.
+pub(crate) async fn check_tables(pool: &Pool) -> Result<(), DriverError> {
+    let connection = pool.renewal_slot().connection(&pool.server).await?;
+    let schema = pool.server.config.schema();
+    if let Some(content) = read_catalog(&connection, schema).await? {
+        content.check(schema)?;
+    }
+    Ok(())
+}
+
+/// Checks that the tables have the layout of this program.
+pub(crate) async fn check_version(pool: &Pool) -> Result<(), DriverError> {
+    let connection = pool.renewal_slot().connection(&pool.server).await?;
+    let schema = pool.server.config.schema();
+    Ok(read_version(&connection, schema).await?.check(schema)?)
 }
 
 /// What the database contains under the name of the schema.

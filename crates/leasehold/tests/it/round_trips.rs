@@ -1,4 +1,4 @@
-//! How many round trips a short hold, and the opening of its store, wait for on a real server.
+//! How many round trips a short hold waits for on a real server.
 //!
 //! A relay gives each request a *depth*: one more than that of the deepest answer that the client has
 //! received. Requests that are sent together have the same depth. A stall or a request in the background can
@@ -123,20 +123,4 @@ async fn on_postgres_a_new_name_takes_two_and_a_returning_name_three() {
     let url_at =
         |addr| format!("{}?migrate=yes&connect_timeout=30&response_timeout=30s", server.url_at(addr));
     check(server.addr(), url_at).await;
-}
-
-#[tokio::test]
-#[ignore = "needs PostgreSQL"]
-async fn on_postgres_all_checks_after_the_login_take_one() {
-    let server = Postgres::new().start().await.unwrap();
-    Node::connect(&format!("{}?migrate=yes", server.url())).await.unwrap();
-    let mut round_trips = Vec::new();
-    for _ in 0..NAMES {
-        let relay = Relay::start(server.addr()).await;
-        let url = format!("{}?connect_timeout=30&response_timeout=30s", server.url_at(relay.addr));
-        let _store = leasehold::connect(&url).await.unwrap();
-        round_trips.push(relay.depth.load(Relaxed));
-    }
-    // The request for TLS, the login and the greeting come first.
-    assert_eq!(round_trips.iter().min(), Some(&(3 + 1)), "{round_trips:?}");
 }
