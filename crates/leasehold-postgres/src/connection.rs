@@ -4,6 +4,9 @@
 //! A connection is *doubted* when an answer is late, and has *timed out* when a request has exceeded its time
 //! limit. The pool avoids it in both cases, until a successful answer clears both flags. A *retired*
 //! connection is never used again.
+//!
+//! Only a direct connection pipelines its requests. If a client ends between two answers, PgBouncer before 1.22.1
+//! passes the session on, and another client receives the second answer as its own.
 
 use crate::{
     error::{Fault, describe_error, unreplicated_error},
@@ -18,6 +21,8 @@ use leasehold_core::driver::{
 use leasehold_postgres_locks::warns_of_no_standby;
 use std::{
     future::poll_fn,
+    mem,
+    pin::{Pin, pin},
     sync::{
         Arc, OnceLock,
         atomic::{AtomicBool, AtomicUsize, Ordering},
@@ -69,6 +74,8 @@ pub(crate) struct Connection {
     prepared: [OnceLock<tokio_postgres::Statement>; MAX_PREPARED],
     /// Each is locked while its statement is being prepared.
     preparing: [Arc<Mutex<()>>; MAX_PREPARED],
+    /// Unless the connection is direct, each request locks this. It says whether the last one has had its whole answer.
+    turn: Mutex<bool>,
     /// Requests without an answer so far, including those whose caller has stopped waiting.
     pending_count: AtomicUsize,
     has_timed_out: AtomicBool,
@@ -104,6 +111,7 @@ impl Connection {
             is_direct: false,
             prepared: [const { OnceLock::new() }; MAX_PREPARED],
             preparing: std::array::from_fn(|_| Arc::default()),
+            turn: Mutex::new(true),
             pending_count: AtomicUsize::new(0),
             has_timed_out: AtomicBool::new(false),
             is_doubted: AtomicBool::new(false),
@@ -229,7 +237,7 @@ impl Connection {
         limit: Duration,
         request: impl Future<Output = Result<T, Error>>,
     ) -> Result<T, Fault> {
-        match timeout(limit, request).await {
+        match timeout(limit, self.in_turn(pin!(request))).await {
             Ok(answer) => {
                 let answer = answer?;
                 self.has_timed_out.store(false, Ordering::Relaxed);
@@ -241,6 +249,25 @@ impl Connection {
                 Err(Fault::Timeout(limit))
             }
         }
+    }
+
+    /// Behind a pooler, sends `request` only when all earlier ones are answered.
+    async fn in_turn<T>(
+        &self,
+        request: Pin<&mut impl Future<Output = Result<T, Error>>>,
+    ) -> Result<T, Error> {
+        if self.is_direct {
+            return request.await;
+        }
+        let mut is_answered = self.turn.lock().await;
+        if !mem::replace(&mut *is_answered, false) {
+            // Only the answer to a later query shows the end of one that was dropped or has failed. The server
+            // spends the least time on an empty one.
+            Box::pin(self.client.simple_query("")).await?;
+        }
+        let answer = request.await?;
+        *is_answered = true;
+        Ok(answer)
     }
 
     /// Sends a statement. On a direct connection, a frequent statement is prepared at its first use.

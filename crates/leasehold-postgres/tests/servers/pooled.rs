@@ -1,13 +1,15 @@
 //! Behind a pooler that gives each transaction another session.
 
 use crate::common::{
-    client, fresh, note_sessions, open, prepared, refused, renew, request, round, until, win, within,
+    client, config, fresh, note_sessions, open, prepared, refused, renew, request, round, until, win, within,
 };
 use leasehold_core::{
     Acquire, AcquireRequest, FenceChecks, LeaseState, LeaseStore, Messages, Release, ReleaseOptions, Scope,
     StoreErrorKind,
 };
+use leasehold_postgres::extension::{Query, Session};
 use leasehold_testkit::{
+    Proxy,
     conformance::{lease, replica},
     postgres::{PgBouncer, PoolMode, Postgres, PostgresServer},
 };
@@ -21,6 +23,8 @@ async fn every_case_holds() {
         there_is_no_session_and_both_the_request_and_the_doctor_say_why(fresh(&server).await),
         statements_are_prepared_in_sessions_of_our_own_only(fresh(&server).await),
         nobody_waits_for_long_behind_a_pooler_either(fresh(&server).await),
+        no_other_client_gets_the_answer_for_a_process_that_has_crashed(&server),
+        a_current_schema_is_migrated_without_a_transaction_block(fresh(&server).await),
         a_store_that_polls_says_how_late_it_learns_of_a_release(fresh(&server).await),
     );
 }
@@ -104,6 +108,39 @@ async fn nobody_waits_for_long_behind_a_pooler_either(server: &PostgresServer) {
     }
     forgotten.batch_execute("ROLLBACK").await.unwrap();
     assert_eq!(store.release(&granted.claim, &ReleaseOptions::default()).await, Release::Released);
+}
+
+/// The pooler has one session, so the other client gets either that of the crashed process, or its replacement.
+async fn no_other_client_gets_the_answer_for_a_process_that_has_crashed(server: &PostgresServer) {
+    let pooler = PgBouncer::new(PoolMode::Transaction).config("default_pool_size", "1");
+    let pooler = pooler.in_front_of(server).await.unwrap();
+    let proxy = Proxy::start(pooler.addr()).await.unwrap();
+    let session = |url: &str| Session::new(&config(url)).unwrap();
+    let (crashing, other) = (session(&server.url_at(proxy.addr())), session(&pooler.url()));
+    let ask = async |session: &Session, sql: &str| {
+        let rows = session.query(&Query::new(sql.to_owned(), &[], None), &[]).await.ok()?;
+        Some(rows[0].get::<_, i32>(0))
+    };
+    for session in [&crashing, &other] {
+        assert_eq!(ask(session, "SELECT 0").await, Some(0));
+    }
+
+    let blocker = client(server).await;
+    blocker.batch_execute("SELECT pg_advisory_lock(7)").await.unwrap();
+    let crash = async {
+        server.until("SELECT count(*) FROM pg_locks WHERE locktype = 'advisory' AND NOT granted", "1").await;
+        proxy.reset();
+    };
+    let (first, second) =
+        (ask(&crashing, "SELECT 1"), ask(&crashing, "SELECT 2 FROM pg_advisory_xact_lock(7)"));
+    let (_, second, ()) = tokio::join!(biased; first, second, crash);
+    assert_eq!(second, None);
+    assert_eq!(within(ask(&other, "SELECT 3")).await, Some(3));
+}
+
+async fn a_current_schema_is_migrated_without_a_transaction_block(server: &PostgresServer) {
+    let pooler = PgBouncer::new(PoolMode::Statement).in_front_of(server).await.unwrap();
+    leasehold_postgres::migrate(&config(&pooler.url())).await.unwrap();
 }
 
 /// The turn of a waiter follows from this.
