@@ -109,6 +109,8 @@ pub(crate) mod turns;
 pub use column::FenceColumn;
 pub use database::Database;
 pub use install::install_marks;
+#[doc(hidden)]
+pub use install::install_sql;
 pub use marks::{Marks, accept, retire, write};
 pub use once::{OnceError, SlotTransaction, exactly_once};
 pub use opened::{Opened, Transaction};

@@ -49,14 +49,7 @@ pub use opened::{Opened, Transaction};
 
 use crate::{
     Retirement, keep,
-    postgres::{
-        SCHEMA, install,
-        progress::{HAS_PROGRESS_TABLE, create_progress_if_allowed},
-        refused::Report,
-        retire_sql, statements,
-        topic::install::install_if_allowed,
-        turns::Turns,
-    },
+    postgres::{SCHEMA, install, refused::Report, retire_sql, statements, turns::Turns},
 };
 use error::convert;
 use leasehold_core::{FencedError, Mark, Writer, feed::topic::Shared};
@@ -173,14 +166,7 @@ impl Database {
             tx.execute(AssertSqlSafe(format!("CREATE SCHEMA {schema}"))).await?;
         }
 
-        tx.execute(AssertSqlSafe(install::marks().start_sql(schema))).await?;
-
-        let has_progress_query = statement(HAS_PROGRESS_TABLE).bind(schema);
-        let has_progress: bool = has_progress_query.fetch_one(tx).await?.try_get(0)?;
-        if !has_progress {
-            tx.execute(AssertSqlSafe(create_progress_if_allowed(schema))).await?;
-        }
-        tx.execute(AssertSqlSafe(install_if_allowed(schema))).await?;
+        tx.execute(AssertSqlSafe(install::missing_objects_sql(schema))).await?;
         Ok(())
     }
 

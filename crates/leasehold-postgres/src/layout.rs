@@ -14,10 +14,10 @@ use crate::{
     statements::{Access, Effect, Statement, Statements, unless_hidden},
 };
 use leasehold_core::{StoreError, StoreErrorKind, Verb, driver::DriverError, format::not_migrated};
-use leasehold_fence::postgres::{Identifier, marks_sql};
+use leasehold_fence::postgres::{Identifier, install_sql, marks_sql};
 use leasehold_postgres_locks::work::FLUSH;
-use std::{cmp::Ordering, sync::Arc};
-use tokio_postgres::types::Type;
+use std::{cmp::Ordering, sync::Arc, time::Duration};
+use tokio_postgres::{error::SqlState, types::Type};
 
 const TABLES_TEMPLATE: &str = include_str!("layout.sql");
 
@@ -33,6 +33,9 @@ const MARK_TABLES: [&str; 9] = [
     "topic_record",
     "topic_subscription",
 ];
+
+/// The response timeout for an upgrade of marks and topics, unless the address has one. Another host may be migrating.
+const INSTALL_TIMEOUT: Duration = Duration::from_mins(1);
 
 /// The layout version that this program supports.
 pub const LAYOUT_VERSION: i32 = 2;
@@ -92,8 +95,8 @@ pub fn grants_sql(schema: &Schema, role: &str) -> Result<String, StoreErrorKind>
 
 /// Creates the store's schema, or upgrades an older one to the current layout.
 ///
-/// If the layout is already current, this only advances the sequence that orders entries, in case logical
-/// replication has left it behind its table.
+/// It also installs or upgrades the tables and functions of fenced writes, consumers and topics, as far as the role
+/// may. And it advances the sequence that orders entries, in case logical replication has left it behind its table.
 ///
 /// An upgrade preserves:
 ///
@@ -122,10 +125,20 @@ pub fn grants_sql(schema: &Schema, role: &str) -> Result<String, StoreErrorKind>
 /// - `NotLaidOut` if an earlier version of leasehold still holds a lease or a gate (a lock on a resource).
 /// - `NewerSchema` if the schema has the layout of a newer version of leasehold.
 pub async fn migrate(config: &Config) -> Result<(), StoreError> {
-    let migration = async { lay_out(&Arc::new(Server::new(config)?)).await };
+    let migration = async {
+        lay_out(&Arc::new(Server::new(config)?)).await?;
+        install_marks(config.clone()).await
+    };
     migration
         .await
         .map_err(|error: DriverError| error.into_store_error(Verb::Connect, &config.address(), None))
+}
+
+/// Marks and topics have revisions of their own, so they can be outdated in a current layout.
+async fn install_marks(mut config: Config) -> Result<(), DriverError> {
+    config.limits.response_timeout.get_or_insert(INSTALL_TIMEOUT);
+    let connection = Arc::new(Server::new(&config)?).connect().await?;
+    Ok(connection.execute(&install_sql(&identifier(config.schema())?)).await?)
 }
 
 /// Creates the schema, or migrates it to the current layout. If it is up to date, only advances a [lagging
@@ -304,8 +317,10 @@ async fn read_version(connection: &Arc<Connection>, schema: &Schema) -> Result<S
     let layout = format!("{}.layout", schema.quoted());
     let version =
         Statements::read(format!("SELECT version FROM {layout} {}", unless_hidden(Access::Read, &layout)));
-    let rows = connection.query(&version, &[]).await?;
-    Ok(SchemaContent::Version(rows.first().map_or(Ok(0), |row| row.try_get(0))?))
+    match connection.query(&version, &[]).await {
+        Err(fault) if fault.code() == Some(&SqlState::UNDEFINED_COLUMN) => Ok(SchemaContent::Foreign),
+        rows => Ok(SchemaContent::Version(rows?.first().map_or(Ok(0), |row| row.try_get(0))?)),
+    }
 }
 
 #[cfg(test)]

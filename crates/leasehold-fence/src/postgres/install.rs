@@ -3,10 +3,10 @@
 //! A *fence mark* is the highest fencing token that a resource has accepted. A *slot mark* records that one
 //! run of a schedule has taken effect.
 
-use super::{Identifier, commit, holders::holders, objects::Objects, progress, refused, topic};
+use super::{Identifier, Isolation, commit, holders::holders, objects::Objects, progress, refused, topic};
 use leasehold_core::FencedError;
 use leasehold_postgres_locks::work::FLUSH;
-use tokio_postgres::{Client, IsolationLevel, types::Type};
+use tokio_postgres::Client;
 
 /// Creates the tables and functions for fence marks and slot marks in an existing schema, unless they are up
 /// to date.
@@ -23,22 +23,25 @@ use tokio_postgres::{Client, IsolationLevel, types::Type};
 /// # Errors
 /// [`FencedError`] with the server's message. The call can be repeated.
 pub async fn install_marks(client: &mut Client, schema: &Identifier) -> Result<(), FencedError> {
-    // `READ COMMITTED` lets the check below see an installation that was committed during the wait for the
-    // lock.
-    let begin = client.build_transaction().isolation_level(IsolationLevel::ReadCommitted).start();
-    let tx = begin.await.map_err(refused)?;
-    tx.batch_execute(&format!("{LOCK}, {FLUSH}")).await.map_err(refused)?;
-
-    let schema = schema.to_string();
-    tx.batch_execute(&marks().start_sql(&schema)).await.map_err(refused)?;
-
-    let rows =
-        tx.query_typed(progress::HAS_PROGRESS_TABLE, &[(&schema, Type::TEXT)]).await.map_err(refused)?;
-    if !rows.first().map_or(Ok(false), |row| row.try_get(0)).map_err(refused)? {
-        tx.batch_execute(&progress::create_progress_if_allowed(&schema)).await.map_err(refused)?;
-    }
-    tx.batch_execute(&topic::install::install_if_allowed(&schema)).await.map_err(refused)?;
+    let tx = client.transaction().await.map_err(refused)?;
+    tx.batch_execute(&install_sql(schema)).await.map_err(refused)?;
     commit(tx).await
+}
+
+/// Returns the statements of [`install_marks`], as one simple query at the start of a transaction.
+#[doc(hidden)]
+#[must_use]
+pub fn install_sql(schema: &Identifier) -> String {
+    // `READ COMMITTED` lets the checks see an installation that was committed during the wait for the lock.
+    let isolation = Isolation::ReadCommitted.as_statement();
+    format!("{isolation}{LOCK}, {FLUSH};\n{}", missing_objects_sql(&schema.to_string()))
+}
+
+/// Returns the statements that install whatever is missing or outdated, under [`LOCK`].
+pub(crate) fn missing_objects_sql(quoted_schema: &str) -> String {
+    marks().start_sql(quoted_schema)
+        + &progress::create_progress_if_allowed(quoted_schema)
+        + &topic::install::install_if_allowed(quoted_schema)
 }
 
 /// The statement that takes an advisory lock to serialise installations. PostgreSQL fails if two sessions

@@ -21,10 +21,6 @@ use tokio_postgres::{
 
 pub(super) const TABLE: &str = include_str!("progress.sql");
 
-/// A query for whether the schema `$1` has the table.
-pub(crate) const HAS_PROGRESS_TABLE: &str =
-    "SELECT pg_catalog.to_regclass($1 OPERATOR(pg_catalog.||) '.progress') IS NOT NULL";
-
 /// A query for the first schema of the `search_path` that exists, if there is one. It leaves out those of the system:
 /// all environments share `pg_catalog`, and the temporary schema has another name in each session.
 pub(crate) const CURRENT_SCHEMA: &str = "SELECT name::pg_catalog.text \
@@ -37,9 +33,14 @@ const COLUMNS: &str = Row::COLUMNS;
 const LOCK_TIMEOUT: &str = "500ms";
 const EQUALS: &str = "OPERATOR(pg_catalog.=)";
 
-/// Returns a statement that creates the table if the session may. A program without a consumer must not need it.
-pub(crate) fn create_progress_if_allowed(quoted_schema: &str) -> String {
-    unless(&TABLE.replace("@schema@", quoted_schema), "insufficient_privilege OR read_only_sql_transaction")
+/// Returns a statement that creates a missing table if the session may. A program without a consumer must not need it.
+pub(super) fn create_progress_if_allowed(quoted_schema: &str) -> String {
+    let name = quote_literal(&format!("{quoted_schema}.progress"));
+    let create = TABLE.replace("@schema@", quoted_schema);
+    unless(
+        &format!("IF pg_catalog.to_regclass({name}) IS NULL THEN {create} END IF;"),
+        "insufficient_privilege OR read_only_sql_transaction",
+    )
 }
 
 /// Returns a statement that grants the rights of a consumer, if the schema has the table.

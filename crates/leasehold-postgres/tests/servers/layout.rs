@@ -136,6 +136,11 @@ async fn a_schema_that_an_administrator_made_for_us_is_filled_and_a_foreign_one_
     let error = migrate(&theirs).await.unwrap_err();
     assert!(matches!(error.kind(), StoreErrorKind::Foreign { .. }), "{error}");
     assert_eq!(server.sql("SELECT count(*) FROM pg_class WHERE relnamespace = 'theirs'::regnamespace"), "1");
+
+    server.sql("CREATE TABLE theirs.layout (id int); CREATE TABLE theirs.entry (id int)");
+    for error in [migrate(&theirs).await.unwrap_err(), PostgresStore::with(&theirs).await.unwrap_err()] {
+        assert!(matches!(error.kind(), StoreErrorKind::Foreign { .. }), "{error}");
+    }
 }
 
 async fn a_layout_of_a_newer_program_is_refused(server: &PostgresServer) {

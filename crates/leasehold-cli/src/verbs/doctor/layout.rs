@@ -7,7 +7,7 @@
 //! another database.
 
 use crate::{cli::Common, exit::Exit, say, session};
-use leasehold::store::{Finding, Severity, StoreError, StoreErrorKind, Verb, name::masked_address};
+use leasehold::store::{Finding, Severity, StoreError, Verb, name::masked_address};
 use leasehold_entity::{Storage, extension::admin};
 use leasehold_fence::postgres as fences;
 use leasehold_postgres::{
@@ -48,7 +48,7 @@ pub(super) fn is_postgres(url: &str) -> bool {
 /// Runs `--migrate`: creates the store's tables, or upgrades them to the current layout.
 pub(super) async fn migrate(common: Common) -> Result<Exit, Exit> {
     let config = parse_config(common.store)?;
-    match timeout(MIGRATE_TIMEOUT, create_tables(&config)).await {
+    match timeout(MIGRATE_TIMEOUT, leasehold_postgres::migrate(&config)).await {
         Ok(Ok(())) => {
             say::out(&format!("schema {} has layout version {LAYOUT_VERSION}\n", config.schema())).ok();
             Ok(Exit::Done)
@@ -61,23 +61,6 @@ pub(super) async fn migrate(common: Common) -> Result<Exit, Exit> {
             ));
             Err(Exit::Unreachable)
         }
-    }
-}
-
-/// Creates or upgrades the tables of leases, and then those of marks and topics.
-async fn create_tables(config: &Config) -> Result<(), StoreError> {
-    leasehold_postgres::migrate(config).await?;
-    let store_error = |kind| StoreError::new(kind, Verb::Connect, format!("schema {}", config.schema()));
-    let (server, tls) = config.connector().map_err(store_error)?;
-    let Some(schema) = marks_schema(config) else { return Ok(()) };
-    let connection_error = |error| store_error(StoreErrorKind::Other).because(error);
-    let (mut client, connection) = server.connect(tls).await.map_err(connection_error)?;
-    // `connection` performs the client's I/O, so it must be polled while the statements run.
-    tokio::select! {
-        result = fences::install_marks(&mut client, &schema) => {
-            result.map_err(|error| store_error(StoreErrorKind::Other).because(error))
-        }
-        connection_result = connection => connection_result.map_err(connection_error),
     }
 }
 

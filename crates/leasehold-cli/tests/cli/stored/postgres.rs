@@ -29,6 +29,7 @@ fn the_schemas_of_all_releases_open_whole() {
         a_waiter_that_polls_asks_for_a_long_turn_as_a_release_did(&server),
         layout_1_is_migrated_with_its_owner_grants_and_triggers(&server),
         the_functions_of_fences_are_replaced_and_keep_their_marks(&server),
+        the_library_upgrades_the_functions_of_a_current_layout(&server),
         a_holder_or_a_view_of_the_user_stops_the_migration_and_nothing_is_lost(&server),
     ];
 }
@@ -121,6 +122,15 @@ fn the_functions_of_fences_are_replaced_and_keep_their_marks(server: &PostgresSe
     assert_eq!(server.sql("SELECT to_regproc('leasehold.lock_mark') IS NOT NULL"), "t");
     assert!(write(6).unwrap_err().contains("stale fence"));
     write(8).unwrap();
+}
+
+fn the_library_upgrades_the_functions_of_a_current_layout(server: &PostgresServer) {
+    const INSTALLED: &str =
+        "SELECT num_nonnulls(to_regproc('leasehold.marks_revision'), to_regclass('leasehold.topic_record'))";
+    let url = stored(server, WITH_FAILURES);
+    assert_eq!(server.sql(INSTALLED), "0");
+    block_on(leasehold::migrate(&url)).unwrap();
+    assert_eq!(server.sql(INSTALLED), "2");
 }
 
 fn a_holder_or_a_view_of_the_user_stops_the_migration_and_nothing_is_lost(server: &PostgresServer) {
