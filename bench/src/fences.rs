@@ -1,5 +1,6 @@
 //! A write behind a fence, beside the same write without one.
 
+#[cfg(feature = "unreleased")]
 mod http;
 pub(crate) mod opened;
 pub(crate) mod orders;
@@ -27,7 +28,9 @@ pub(crate) fn run(table: &mut Table) -> anyhow::Result<()> {
     tokio::runtime::Runtime::new()?.block_on(async {
         redis::run(table, &cores).await?;
         postgres::run(table, &cores).await?;
-        http::run(table).await
+        #[cfg(feature = "unreleased")]
+        http::run(table).await?;
+        Ok(())
     })
 }
 
