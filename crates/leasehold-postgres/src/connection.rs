@@ -6,7 +6,8 @@
 //! connection is never used again.
 //!
 //! Only a direct connection pipelines its requests. If a client ends between two answers, PgBouncer before 1.22.1
-//! passes the session on, and another client receives the second answer as its own.
+//! passes the session on, and another client receives the second answer as its own. So behind a pooler, requests
+//! take turns, and renewals go first. One whose caller stops polling it keeps its turn, so the connection is replaced.
 
 use crate::{
     error::{Fault, describe_error, unreplicated_error},
@@ -76,6 +77,8 @@ pub(crate) struct Connection {
     preparing: [Arc<Mutex<()>>; MAX_PREPARED],
     /// Unless the connection is direct, each request locks this. It says whether the last one has had its whole answer.
     turn: Mutex<bool>,
+    /// Other requests than renewals wait here before their turn, so that a renewal waits for only one of them.
+    queue: Mutex<()>,
     /// Requests without an answer so far, including those whose caller has stopped waiting.
     pending_count: AtomicUsize,
     has_timed_out: AtomicBool,
@@ -112,6 +115,7 @@ impl Connection {
             prepared: [const { OnceLock::new() }; MAX_PREPARED],
             preparing: std::array::from_fn(|_| Arc::default()),
             turn: Mutex::new(true),
+            queue: Mutex::new(()),
             pending_count: AtomicUsize::new(0),
             has_timed_out: AtomicBool::new(false),
             is_doubted: AtomicBool::new(false),
@@ -259,6 +263,7 @@ impl Connection {
         if self.is_direct {
             return request.await;
         }
+        let _first_in_queue = if is_renewal() { None } else { Some(self.queue.lock().await) };
         let mut is_answered = self.turn.lock().await;
         if !mem::replace(&mut *is_answered, false) {
             // Only the answer to a later query shows the end of one that was dropped or has failed. The server
@@ -359,10 +364,13 @@ impl Drop for PendingGuard {
         }
 
         // Requests are answered in order, so the answer to an empty query shows that the abandoned request
-        // has ended.
+        // has ended. Behind a pooler, the next turn sends that query if the request was sent.
         let connection = self.connection.clone();
         self.connection.runtime.spawn(async move {
-            connection.with_timeout(connection.client.simple_query("")).await.ok();
+            let barrier = async {
+                if connection.is_direct { connection.client.simple_query("").await.map(drop) } else { Ok(()) }
+            };
+            connection.with_timeout(barrier).await.ok();
             connection.pending_count.fetch_sub(1, Ordering::Relaxed);
         });
     }

@@ -34,7 +34,7 @@ const MARK_TABLES: [&str; 9] = [
     "topic_subscription",
 ];
 
-/// The response timeout for an upgrade of marks and topics, unless the address has one. Another host may be migrating.
+/// The least response timeout for an upgrade of marks and topics. Another host may be migrating.
 const INSTALL_TIMEOUT: Duration = Duration::from_mins(1);
 
 /// The layout version that this program supports.
@@ -95,8 +95,8 @@ pub fn grants_sql(schema: &Schema, role: &str) -> Result<String, StoreErrorKind>
 
 /// Creates the store's schema, or upgrades an older one to the current layout.
 ///
-/// It also installs or upgrades the tables and functions of fenced writes, consumers and topics, as far as the role
-/// may. And it advances the sequence that orders entries, in case logical replication has left it behind its table.
+/// It also installs or upgrades the tables and functions of fenced writes, consumers and topics. A role that may not
+/// do that gets an error only if those of fenced writes are missing, or too old to be used. And it advances the sequence that orders entries, in case logical replication has left it behind its table.
 ///
 /// An upgrade preserves:
 ///
@@ -136,7 +136,7 @@ pub async fn migrate(config: &Config) -> Result<(), StoreError> {
 
 /// Marks and topics have revisions of their own, so they can be outdated in a current layout.
 async fn install_marks(mut config: Config) -> Result<(), DriverError> {
-    config.limits.response_timeout.get_or_insert(INSTALL_TIMEOUT);
+    config.limits.response_timeout = config.limits.response_timeout.max(Some(INSTALL_TIMEOUT));
     let connection = Arc::new(Server::new(&config)?).connect().await?;
     Ok(connection.execute(&install_sql(&identifier(config.schema())?)).await?)
 }

@@ -5,7 +5,7 @@ use crate::common::{
 };
 use leasehold_core::{
     Acquire, AcquireRequest, FenceChecks, LeaseState, LeaseStore, Messages, Release, ReleaseOptions, Scope,
-    StoreErrorKind,
+    StoreErrorKind, driver::link::as_renewal,
 };
 use leasehold_postgres::extension::{Query, Session};
 use leasehold_testkit::{
@@ -24,6 +24,7 @@ async fn every_case_holds() {
         statements_are_prepared_in_sessions_of_our_own_only(fresh(&server).await),
         nobody_waits_for_long_behind_a_pooler_either(fresh(&server).await),
         no_other_client_gets_the_answer_for_a_process_that_has_crashed(&server),
+        a_renewal_goes_before_the_requests_that_wait(&server),
         a_current_schema_is_migrated_without_a_transaction_block(fresh(&server).await),
         a_store_that_polls_says_how_late_it_learns_of_a_release(fresh(&server).await),
     );
@@ -136,6 +137,17 @@ async fn no_other_client_gets_the_answer_for_a_process_that_has_crashed(server: 
     let (_, second, ()) = tokio::join!(biased; first, second, crash);
     assert_eq!(second, None);
     assert_eq!(within(ask(&other, "SELECT 3")).await, Some(3));
+}
+
+async fn a_renewal_goes_before_the_requests_that_wait(server: &PostgresServer) {
+    server.sql("CREATE SEQUENCE arrival");
+    let pooler = PgBouncer::new(PoolMode::Transaction).in_front_of(server).await.unwrap();
+    let session = Session::new(&config(&pooler.url())).unwrap();
+    let query = Query::new("SELECT nextval('arrival')".to_owned(), &[], None);
+    let arrive = async || session.query(&query, &[]).await.unwrap()[0].get::<_, i64>(0);
+    assert_eq!(arrive().await, 1);
+    let arrivals = tokio::join!(biased; arrive(), arrive(), arrive(), as_renewal(arrive()));
+    assert_eq!(arrivals, (2, 4, 5, 3));
 }
 
 async fn a_current_schema_is_migrated_without_a_transaction_block(server: &PostgresServer) {
