@@ -87,10 +87,10 @@ async fn a_replay_of_a_trimmed_stream_stalls_until_the_oldest_is_chosen(stage: S
 
     // One skip passes a gap, and another the bad record after it.
     ledger.pause().await.unwrap();
-    stage.streams.add(0..1, 2).await;
-    let bad = stage.streams.add_bad_record(0);
-    stage.streams.add(0..1, 1).await;
-    stage.streams.server.cli(&["XTRIM", &key(0), "MAXLEN", "2"]);
+    // This is one step, because a consumer reads on until it notices its pause, and could apply the trimmed entries.
+    let add_and_trim = "local ids = {} for i, n in ipairs(ARGV) do \
+        ids[i] = redis.call('XADD', KEYS[1], 'MAXLEN', 2, '*', 'n', n) end return ids[3]";
+    let bad = stage.streams.server.cli(&["EVAL", add_and_trim, "1", &key(0), "6", "7", "bad", "8"]).text();
     ledger.resume().await.unwrap();
     let gap = next_stall(&feeds).await.skip_to.unwrap();
     assert_eq!(ledger.skip(&gap, "ann").await.unwrap().unwrap().cause, "gap");
