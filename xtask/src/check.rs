@@ -7,11 +7,8 @@ use std::process::Command;
 use anyhow::{Context, Result, bail};
 
 use crate::gate::{self, OK, Step, Verdict, cargo, words};
-use crate::setup::{Outcome, Package};
-use crate::{step, tools};
-
-pub(crate) const NO_TOOL: Verdict =
-    "skipped: its tool cannot be installed; the cause and the remedy are above";
+use crate::step;
+use crate::tools::{self, NO_TOOL, tool};
 
 /// Cheap and frequent failures come first.
 const STEPS: [Step; 12] = [
@@ -143,14 +140,4 @@ fn links() -> Result<Verdict> {
     lychee.args(words("--exclude-path crates/[^/]+/docs/"));
     step::run(lychee.args(words("--offline --include-fragments --no-progress .")))?;
     Ok(OK)
-}
-
-pub(crate) fn tool(package: &Package) -> Result<Option<PathBuf>> {
-    match package.ready()? {
-        Outcome::Ready(program) => Ok(Some(program)),
-        Outcome::Missing(why) => {
-            eprintln!("{why}");
-            Ok(None)
-        }
-    }
 }

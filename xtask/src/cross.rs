@@ -6,18 +6,21 @@ use std::path::Path;
 
 use anyhow::{Result, bail};
 
-use crate::check::{NO_TOOL, tool};
 use crate::gate::{OK, Verdict, words};
 use crate::setup::Outcome;
-use crate::{step, tools};
+use crate::step;
+use crate::tools::{self, NO_TOOL, tool};
 
-/// Stands in for the C compiler. The C code of the dependencies needs the system's headers, and a check never
+/// Stands in for the C compiler, and for Microsoft's archiver. The C code of the dependencies needs the system's headers, and a check never
 /// reads its objects.
 const EMPTY_COMPILER: &str = r#"#!/bin/sh
 # A compiler that accepts this is taken for Microsoft's.
 if [ "$1" = '-?' ]; then exit 1; fi
 while [ $# -gt 1 ]; do
-    if [ "$1" = -o ]; then : > "$2"; fi
+    case $1 in
+        -o) : > "$2" ;;
+        -out:*) : > "${1#-out:}" ;;
+    esac
     shift
 done
 "#;
@@ -53,7 +56,7 @@ fn check(rustc: &Path, target: &str, selection: &str) -> Result<()> {
     cargo.arg("--ignore-rust-version");
     cargo.arg("--target-dir").arg(folder).env("RUSTC", rustc);
     let target = target.replace('-', "_");
-    cargo.env(format!("CC_{target}"), compiler).env(format!("AR_{target}"), "ar");
+    cargo.env(format!("CC_{target}"), &compiler).env("AR_x86_64_pc_windows_msvc", &compiler);
     // The general variables would replace the flags of the target.
     cargo.env_remove("RUSTFLAGS").env_remove("CARGO_ENCODED_RUSTFLAGS");
     step::run(cargo.env(format!("CARGO_TARGET_{}_RUSTFLAGS", target.to_uppercase()), "--deny=warnings"))

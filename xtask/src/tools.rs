@@ -1,6 +1,14 @@
 //! The tools that the tasks need besides cargo. One that is on `PATH` is used as it is.
 
-use crate::setup::Package;
+use std::path::PathBuf;
+
+use anyhow::Result;
+
+use crate::gate::Verdict;
+use crate::setup::{Outcome, Package};
+
+pub(crate) const NO_TOOL: Verdict =
+    "skipped: its tool cannot be installed; the cause and the remedy are above";
 
 /// Runs each test in a process of its own, so that a hung one is ended and the others still count.
 pub(crate) const NEXTEST: Package =
@@ -28,3 +36,14 @@ pub(crate) const RUST_MSVC: Package =
 /// source.
 pub(crate) const RUST_WINDOWS: Package =
     Package::conda("rust-windows", &["rust=1.96.0", "rust-src=1.96.0"], &["cargo", "rustc", "clippy-driver"]);
+
+/// Returns the program of a tool, or says why it cannot be installed.
+pub(crate) fn tool(package: &Package) -> Result<Option<PathBuf>> {
+    match package.ready()? {
+        Outcome::Ready(program) => Ok(Some(program)),
+        Outcome::Missing(why) => {
+            eprintln!("{why}");
+            Ok(None)
+        }
+    }
+}
