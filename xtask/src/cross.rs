@@ -4,15 +4,14 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
-use anyhow::{Result, bail};
+use anyhow::Result;
 
 use crate::gate::{OK, Verdict, words};
-use crate::setup::Outcome;
 use crate::step;
 use crate::tools::{self, NO_TOOL, tool};
 
-/// Stands in for the C compiler, and for Microsoft's archiver. The C code of the dependencies needs the system's headers, and a check never
-/// reads its objects.
+/// Stands in for the C compiler, and for Microsoft's archiver. The C code of the dependencies needs the
+/// system's headers, and a check never reads its objects.
 const EMPTY_COMPILER: &str = r#"#!/bin/sh
 # A compiler that accepts this is taken for Microsoft's.
 if [ "$1" = '-?' ]; then exit 1; fi
@@ -27,11 +26,7 @@ done
 
 /// The step `macos` of `release`.
 pub(crate) fn macos() -> Result<Verdict> {
-    let rustc = match tools::RUST_MACOS.ready()? {
-        Outcome::Ready(rustc) => rustc,
-        Outcome::Missing(why) => bail!(why),
-    };
-    check(&rustc, "aarch64-apple-darwin", "--workspace --all-targets")?;
+    check(&tools::RUST_MACOS.require()?, "aarch64-apple-darwin", "--workspace --all-targets")?;
     Ok("ok; nothing was linked or run")
 }
 

@@ -8,7 +8,7 @@ use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
 use std::{env, fs};
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, bail, ensure};
 
 use crate::step;
 
@@ -101,6 +101,14 @@ impl Package {
             ))
         };
         Ok(self.install().map_or_else(missing, Outcome::Ready))
+    }
+
+    /// Like [`Self::ready`], but fails if it cannot be installed.
+    pub(crate) fn require(&self) -> Result<PathBuf> {
+        match self.ready()? {
+            Outcome::Ready(program) => Ok(program),
+            Outcome::Missing(why) => bail!(why),
+        }
     }
 
     pub(crate) fn variable(&self) -> String {

@@ -4,11 +4,10 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, ensure};
 
 use crate::features::UNIFY;
 use crate::gate::{OK, Verdict, words};
-use crate::setup::{Outcome, Package};
 use crate::{servers, step, tools};
 
 const TARGET: &str = "x86_64-pc-windows-gnu";
@@ -27,9 +26,9 @@ pub(crate) fn check() -> Result<Verdict> {
             "there is no {program} on PATH; on Debian, run `apt-get install wine wine64 gcc-mingw-w64-x86-64-win32`"
         );
     }
-    let cargo = install(&tools::RUST_WINDOWS)?;
+    let cargo = tools::RUST_WINDOWS.require()?;
     for name in ["redis", "postgres"] {
-        install(servers::named(name).context("the server is not in the list")?)?;
+        servers::named(name).context("the server is not in the list")?.require()?;
     }
     step::run(native_tests(&cargo).arg("--no-run"))?;
     step::run(linux_tests().arg("--no-run"))?;
@@ -44,13 +43,6 @@ pub(crate) fn check() -> Result<Verdict> {
     let native = step::run(native_tests(&cargo).arg("--no-fail-fast"));
     step::run(&mut linux_tests()).and(native)?;
     Ok(OK)
-}
-
-fn install(package: &Package) -> Result<PathBuf> {
-    match package.ready()? {
-        Outcome::Ready(program) => Ok(program),
-        Outcome::Missing(why) => bail!(why),
-    }
 }
 
 /// The build has its own folder, because two compilers would replace each other's build scripts.

@@ -1,6 +1,9 @@
 //! A replica that campaigns on the store that its argument names, and prints each step of its terms.
 
 use leasehold::{BoxError, Node, Term, shutdown};
+// Only the tests call it, and an optional dependency cannot be one of the tests alone.
+#[cfg(feature = "all-libraries")]
+use leasehold_test_cluster as _;
 use std::{env, time::Duration};
 
 #[tokio::main]
