@@ -84,9 +84,9 @@ async fn extended_1024_quiet_shards_share_one_connection_and_ask_no_more_than_st
     let mut session = server.session();
     let mut count = async || {
         let transactions = session.sql("SELECT sum(xact_commit + xact_rollback) FROM pg_stat_database").await;
-        let [reads, commands] =
-            stage.streams.statistics(["cmdstat_xrange", "total_commands_processed"]).await;
-        [reads, commands, transactions.parse().unwrap()]
+        let [reads, scripts, commands] =
+            stage.streams.statistics(["cmdstat_xrange", "cmdstat_evalsha", "total_commands_processed"]).await;
+        [reads, scripts, commands, transactions.parse().unwrap()]
     };
     // Polls slow down after a batch, and the server publishes its statistics up to ten seconds late.
     sleep(RELOAD).await;
@@ -96,14 +96,16 @@ async fn extended_1024_quiet_shards_share_one_connection_and_ask_no_more_than_st
     let after = count().await;
     let elapsed = begun.elapsed();
 
-    let [reads, commands, transactions] = [0, 1, 2].map(|index| after[index] - before[index]);
+    let [reads, scripts, commands, transactions] = [0, 1, 2, 3].map(|index| after[index] - before[index]);
     let rates = [reads, commands, transactions].map(|count| count / elapsed.as_secs());
     println!("reads, commands and transactions each second: {rates:?}");
     let at_most = |interval: Duration| {
         u64::from(SHARDS) * u64::try_from(elapsed.as_millis() / interval.as_millis() + 2).unwrap()
     };
     assert!((1..=at_most(POLL)).contains(&reads), "{reads}");
-    assert_eq!(commands, reads + 1, "the other command is this test's INFO");
+    assert!(scripts <= elapsed.as_secs() + 2, "a replica probes its source once a second: {scripts}");
+    // Beside its XRANGE, a probe is EVALSHA, TYPE and XINFO.
+    assert_eq!(commands, reads + 3 * scripts + 1, "the other command is this test's INFO");
     assert!((1..=at_most(RELOAD)).contains(&transactions), "{transactions}");
     assert_eq!(stage.streams.statistic("total_connections_received").await - connections, 1);
 }
