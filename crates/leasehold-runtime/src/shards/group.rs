@@ -222,7 +222,7 @@ impl Actor for GroupActor {
         let (share_tx, share_rx) = watch::channel(presence.share());
         let entry_id = presence.id();
         let mut sources = JoinSet::new();
-        sources.spawn(presence.run(share_rx, me.clone()).boxed());
+        sources.spawn(presence.run(share_rx, settings.suspects.clone(), me.clone()).boxed());
         let incidents = settings.node.store_handle().incidents();
         let scope = Scope::Live(settings.watched.clone());
         sources.spawn(sources::follow_leases(watch, scope, incidents.clone(), me.clone()).boxed());

@@ -6,7 +6,9 @@
 //! [`Share`], which says whether it takes shards, and with what weight. Members poll the roster, and notify
 //! each other of changes.
 
-use super::{MAX_SHARDS, ShardsError, invitation, layout::Names, message::GroupMsg};
+use super::{
+    MAX_SHARDS, ShardsError, invitation, layout::Names, message::GroupMsg, suspects::SuspectExchange,
+};
 use crate::{
     client::{handle::Subscription, messenger::MessengerMsg},
     node::Node,
@@ -17,6 +19,7 @@ use crate::{
         seed,
     },
 };
+use futures_util::future::{OptionFuture, join};
 use leasehold_core::{
     AttemptId, Candidacy, LeaseName, Message, Retry, Scope, StoreError, TraceContext, WatchEvent,
     backoff::doubled, campaign::Obstacle,
@@ -42,7 +45,7 @@ const READS_PER_TTL: u32 = 3;
 const REPORT_AFTER: Duration = Duration::from_secs(3);
 /// The shortest time between two warnings about one outage.
 const WARN_EVERY: Duration = Duration::from_mins(1);
-/// How long a leaving member waits for its entry to be withdrawn.
+/// How long a leaving member waits for its entries to be withdrawn.
 const WITHDRAW_TIMEOUT: Duration = Duration::from_millis(200);
 
 /// This replica's entry in the roster of its group, and the task that keeps reading that roster.
@@ -104,8 +107,13 @@ impl Presence {
     }
 
     /// Announces `share`, reads the roster and handles messages from other members, until the sender of
-    /// `share` is dropped. Then leaves the roster, and stops the group's actor.
-    pub(super) async fn run(self, share: watch::Receiver<Share>, group: ActorRef<GroupMsg>) {
+    /// `share` is dropped. Then leaves the roster and that of the suspects, and stops the group's actor.
+    pub(super) async fn run(
+        self,
+        share: watch::Receiver<Share>,
+        suspects: Option<Arc<SuspectExchange>>,
+        group: ActorRef<GroupMsg>,
+    ) {
         let messenger = self.node.context().messenger.clone();
         let name = self.candidacy.name.clone();
         let id = seed::fresh();
@@ -129,7 +137,8 @@ impl Presence {
 
         // Wait only briefly, because a shutdown needs the remaining time to release leases. An entry that was
         // not withdrawn expires.
-        let _ = timeout(WITHDRAW_TIMEOUT, self.entry.withdraw()).await;
+        let strikes = OptionFuture::from(suspects.as_deref().map(SuspectExchange::leave));
+        let _ = timeout(WITHDRAW_TIMEOUT, join(self.entry.withdraw(), strikes)).await;
         group.stop(None);
     }
 

@@ -184,16 +184,28 @@ impl SuspectExchange {
         // The strikes are stored, so the waiting workers may start.
         drop(waiters);
 
+        self.withdraw(changes.withdraw).await?;
+        let is_idle = entries.is_empty() && suspects.entries().next().is_none();
+        Ok(if is_idle { self.member_ttl } else { self.member_ttl / BUSY_ROUNDS_PER_TTL })
+    }
+
+    /// Withdraws the entries of this member, whose terms have all ended.
+    ///
+    /// A later holder ignores only the strike of a released term. That of a term which was lost in an outage would
+    /// count as a death.
+    pub(super) async fn leave(&self) -> Result<(), StoreError> {
+        let member = lock(&self.state).trials.member;
+        let suspects = Suspects::read(&self.store, &self.group).await?;
+        self.withdraw(suspects.entries().filter(|entry| entry.member == member).copied().collect()).await
+    }
+
+    async fn withdraw(&self, entries: Vec<Entry>) -> Result<(), StoreError> {
+        let roster = stored::roster(&self.group);
         let withdraw = |entry: Entry| {
             let entry = entry.encode(&roster);
             async move { self.store.withdraw(&entry).await }
         };
-        stream::iter(changes.withdraw)
-            .map(Ok)
-            .try_for_each_concurrent(MAX_CONCURRENT_WITHDRAWALS, withdraw)
-            .await?;
-        let is_idle = entries.is_empty() && suspects.entries().next().is_none();
-        Ok(if is_idle { self.member_ttl } else { self.member_ttl / BUSY_ROUNDS_PER_TTL })
+        stream::iter(entries).map(Ok).try_for_each_concurrent(MAX_CONCURRENT_WITHDRAWALS, withdraw).await
     }
 
     /// Caches a read of the roster, forgets the terms that have ended, and returns the writes that are due.

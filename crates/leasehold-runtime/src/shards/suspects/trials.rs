@@ -73,7 +73,7 @@ impl Trial {
 /// The trials of all shards that this replica holds.
 pub(super) struct Trials {
     /// The id of this process's entry in the roster of members.
-    member: AttemptId,
+    pub(super) member: AttemptId,
     /// How long the lease of a dead holder lasts. This is added to the ttl of a pause entry.
     ttl: Duration,
     /// The number of shards in the whole group.

@@ -1,14 +1,17 @@
 //! A worker may kill its process with its first instruction.
 
 use futures_util::FutureExt;
-use leasehold::{BoxError, LeaseName, Node, Tree, Worker};
+use leasehold::{BoxError, LeaseName, Node, Term, Tree, Worker};
 use leasehold_testkit::{
     conformance::won,
-    steps::{TTL, request},
+    steps::{TTL, request, within},
 };
 use ractor::{Actor, ActorRef};
 use std::future::pending;
 use tokio::{sync::mpsc, time::sleep};
+
+/// The suspects of the group `g`.
+const ROSTER: &str = "suspects~cd0aa9856147b6c5";
 
 struct Idle;
 
@@ -35,7 +38,7 @@ async fn a_strike_is_stored_before_any_form_of_worker_is_made() {
         won(store.acquire(&request("g/shard/0", "dead")).await);
         sleep(TTL * 2).await;
         let (sender, mut strikes) = mpsc::unbounded_channel();
-        let roster = LeaseName::new("suspects~cd0aa9856147b6c5").unwrap();
+        let roster = LeaseName::new(ROSTER).unwrap();
         let count = move || {
             sender.send(store.candidates(&roster).now_or_never().map(|read| read.unwrap().len())).unwrap();
         };
@@ -67,6 +70,26 @@ async fn a_strike_is_stored_before_any_form_of_worker_is_made() {
             }
         }
         .unwrap();
-        assert_eq!(leasehold_testkit::steps::within(strikes.recv()).await.unwrap(), Some(1), "{form}");
+        assert_eq!(within(strikes.recv()).await.unwrap(), Some(1), "{form}");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_member_that_leaves_withdraws_its_strikes() {
+    let node = Node::connect("memory:").await.unwrap();
+    let store = node.store().clone();
+    won(store.acquire(&request("g/shard/0", "dead")).await);
+    sleep(TTL * 2).await;
+    let (sender, mut started) = mpsc::unbounded_channel();
+    let work = move |_, term: Term| {
+        sender.send(()).unwrap();
+        async move { _ = term.quiescing().await }
+    };
+    let _group = node.shards("g", 1).pause_after_crashes(true).lead(work).await.unwrap();
+    within(started.recv()).await;
+    let roster = LeaseName::new(ROSTER).unwrap();
+    assert_eq!(store.candidates(&roster).await.unwrap().len(), 1);
+
+    node.shutdown(TTL).await;
+    assert_eq!(store.candidates(&roster).await.unwrap(), []);
 }
