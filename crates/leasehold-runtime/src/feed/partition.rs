@@ -181,7 +181,14 @@ impl Partition {
 
     pub(super) fn on_batch_failed(&mut self, records: usize, failure: &Failure) {
         self.machine.on_batch_failed(records);
-        self.telemetry.warn("a batch has failed; its records are tried again", &failure.error);
+        self.warn_of_retry("a batch has failed; its records are tried again", &failure.error);
+    }
+
+    /// A lost term repeats nothing, and its failure says nothing about a record. The loss has its own warning.
+    fn warn_of_retry(&self, message: &'static str, error: &str) {
+        if self.term.check().is_ok() {
+            self.telemetry.warn(message, error);
+        }
     }
 
     /// Takes the result of any step.
@@ -214,7 +221,7 @@ impl Partition {
             is_stopping && failure.cause == Cause::Database && !failure.is_of_handler_call();
         self.machine.on_failure(failure.clone());
         if self.machine.stall().is_none() || failure.cause.is_outage() {
-            self.telemetry.warn("a step of a consumer has failed; it is tried again", &failure.describe());
+            self.warn_of_retry("a step of a consumer has failed; it is tried again", &failure.describe());
         }
         if self.machine.stall().is_none() || is_stopping {
             return Ok(());
