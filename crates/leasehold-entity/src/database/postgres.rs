@@ -245,7 +245,14 @@ impl Postgres {
             Err(failure) if matches!(failure.error.kind(), StoreErrorKind::Config(_)) => {
                 Err(config_error(failure.error))
             }
-            Err(failure) => Err(self.fault(failure).into()),
+            Err(failure) => {
+                let code = failure.refusal.as_ref().map(|refusal| refusal.code().clone());
+                let mut fault = self.fault(failure);
+                if code == Some(SqlState::INSUFFICIENT_PRIVILEGE) {
+                    fault.why += "; grant this role what `leasehold doctor --print-sql --database URL --role NAME` prints";
+                }
+                Err(fault.into())
+            }
         }
     }
 

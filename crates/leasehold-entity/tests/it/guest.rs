@@ -50,6 +50,17 @@ async fn serializable_installations_whose_snapshots_are_older_than_the_tables_su
 
 #[cfg(feature = "_all-tests")]
 #[tokio::test]
+async fn a_role_without_grants_is_told_where_to_find_them() {
+    let cluster = Cluster::postgres().await;
+    drop(cluster.storage().await);
+    cluster.sql("CREATE ROLE app LOGIN");
+    let error = Storage::connect(&cluster.url().replacen("//postgres", "//app", 1)).await.unwrap_err();
+    let error = error.to_string();
+    assert!(error.contains("permission denied") && error.contains("doctor --print-sql"), "{error}");
+}
+
+#[cfg(feature = "_all-tests")]
+#[tokio::test]
 async fn a_row_that_a_policy_hides_is_not_taken_for_a_missing_one() {
     let cluster = Cluster::postgres().await;
     drop(cluster.storage().await);
