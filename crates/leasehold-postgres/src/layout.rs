@@ -95,8 +95,9 @@ pub fn grants_sql(schema: &Schema, role: &str) -> Result<String, StoreErrorKind>
 
 /// Creates the store's schema, or upgrades an older one to the current layout.
 ///
-/// It also installs or upgrades the tables and functions of fenced writes, consumers and topics. A role that may not
-/// do that gets an error only if those of fenced writes are missing, or too old to be used. And it advances the sequence that orders entries, in case logical replication has left it behind its table.
+/// It also installs or upgrades the tables and functions of fenced writes, consumers and topics. A role
+/// that may not do that gets an error only if those of fenced writes are missing, or too old to be used. And it
+/// advances the sequence that orders entries, in case logical replication has left it behind its table.
 ///
 /// An upgrade preserves:
 ///
