@@ -59,7 +59,7 @@ pub(super) fn check() -> Result<()> {
         let output = compare.stderr(Stdio::inherit()).output().context("cannot start cargo-semver-checks")?;
         let report = String::from_utf8(output.stdout)?;
         print!("{report}");
-        ensure!(output.status.success() || findings(&report).next().is_some(), "{name} was not compared");
+        ensure!(output.status.success() || report.contains("Failed in:"), "{name} was not compared");
         reports += &report;
     }
     breaks.ensure_announced(findings(&reports), name_in_finding)
@@ -76,8 +76,12 @@ fn document_runtime_as_facade(folder: &Path) -> Result<()> {
 }
 
 /// The tool lists the places of each kind of break in indented lines, below the same heading.
+///
+/// Hidden items are left out. They break no program, and the tool also reports a visible item if one of its other
+/// paths is hidden. The step `api` of `check` notices a name that leaves the reference.
 fn findings(report: &str) -> impl Iterator<Item = &str> {
-    let lists = report.split("\nFailed in:\n").skip(1);
+    let kinds = report.split("--- failure ").filter(|kind| !kind.contains("_now_doc_hidden: "));
+    let lists = kinds.filter_map(|kind| Some(kind.split_once("\nFailed in:\n")?.1));
     lists.flat_map(|list| list.lines().map_while(|line| line.strip_prefix("  ")))
 }
 
@@ -172,6 +176,8 @@ fn tool() -> Result<PathBuf> {
 fn each_finding_of_a_report_has_its_name() {
     let report = "--- failure inherent_method_missing: pub method removed or renamed ---\n\n\
         Description:\n  ref: a link\n\nFailed in:\n  Layer::marks, previously in file /A/a.rs:8\n\n\
+        --- failure struct_now_doc_hidden: pub struct is now #[doc(hidden)] ---\n\nFailed in:\n  \
+        struct Fence in file a.rs:3\n\n\
         --- failure method_parameter_count_changed ---\n\nFailed in:\n  \
         a::http::Layer::new now takes 2 parameters instead of 1, in /A/a.rs:7\n  \
         field Stopped.has_begun in /A/b.rs:1\n  function a::open, previously in file /A/b.rs:2\n";
