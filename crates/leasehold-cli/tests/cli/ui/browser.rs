@@ -91,8 +91,10 @@ fn a_crash_shows_while_the_user_types(browser: &mut Chromium, store: &Store) {
     browser.evaluate("document.querySelector('input').focus()");
     browser.call("Input.insertText", json!({ "text": "typed" }));
     let colours = "[...document.querySelectorAll('a.shard[href*=job]')].map((cell) => getComputedStyle(cell).backgroundColor)";
+    // The text "a leads 6" is also in "No replica leads 6 shards".
+    let a_leads_all = "document.querySelectorAll('a.shard[title*=\"held by a\"]').length == 6";
     let _a = member(store, "a", 6);
-    browser.wait_for_text("a leads 6");
+    browser.wait_until(a_leads_all);
     let of_a = browser.evaluate(colours);
     let b = member(store, "b", 6);
     browser.wait_for_text("b leads 3");
@@ -100,7 +102,7 @@ fn a_crash_shows_while_the_user_types(browser: &mut Chromium, store: &Store) {
     browser.screenshot("handoff");
     b.signal(Signal::KILL);
     browser.wait_for_text("b crashed → a");
-    browser.wait_for_text("a leads 6");
+    browser.wait_until(a_leads_all);
     assert_eq!(
         (browser.evaluate(colours), browser.evaluate("document.querySelectorAll('.lost').length")),
         (of_a, json!(3))

@@ -176,7 +176,7 @@ fn a_quarantine_has_its_cause_on_the_page_and_in_status() {
     let (store, cause) = (Store::new(), "shards fail here that work on other replicas");
     let console = Console::start(&["--store", &store.url()]);
     let _a = member(&store, "a", 8);
-    console.wait_for("/", 200, "a leads 8");
+    console.wait_for("/", 200, " a leads 8");
     let _b = Running::start(store.elect(&["--shards=8", "--settle=1ms", "--replica=b"], "exit 1"));
     console.wait_for("/", 200, &format!("quarantined {cause}"));
     eventually("status names it", || {
@@ -220,7 +220,7 @@ fn a_member_that_nobody_has_reached_is_joining_also_in_json() {
     let store = Store::new();
     let console = Console::start(&["--store", &store.url()]);
     let _a = member(&store, "a", 1);
-    console.wait_for("/", 200, "a leads 1");
+    console.wait_for("/", 200, " a leads 1");
     // A real replica is reached within a moment, so only its entry is written.
     announce(&store, "job/members", "b", -1);
     console.wait_for("/", 200, "b leads 0 joining");
@@ -236,7 +236,7 @@ fn loads_and_members_without_the_setting_are_on_the_page_and_in_status() {
     let start =
         |options| Running::start(store.command(&format!("elect g --shards=2 {options} -- sleep 1000")));
     let _a = start("--replica=a --balance-by-load");
-    console.wait_for("/", 200, "a leads 2");
+    console.wait_for("/", 200, " a leads 2");
     // A member would take a minute to publish that shard 0 has the load 20.
     announce(&store, "loads~cd0aa9856147b6c5", "1.qf9M9Wg0A", 1);
     let page = console.wait_for("/group?name=g", 200, "a leads 2 , load 20");
