@@ -1,7 +1,8 @@
 //! A worker may kill its process with its first instruction.
 
 use futures_util::FutureExt;
-use leasehold::{BoxError, LeaseName, Node, Term, Tree, Worker};
+use leasehold::{BoxError, LeaseName, Node, Stopped, Term, Tree, Worker};
+use leasehold_core::{AttemptId, Candidacy, ReplicaId};
 use leasehold_testkit::{
     conformance::won,
     steps::{TTL, request, within},
@@ -75,7 +76,7 @@ async fn a_strike_is_stored_before_any_form_of_worker_is_made() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_member_that_leaves_withdraws_its_strikes() {
+async fn a_member_that_leaves_withdraws_only_its_own_strikes() {
     let node = Node::connect("memory:").await.unwrap();
     let store = node.store().clone();
     won(store.acquire(&request("g/shard/0", "dead")).await);
@@ -88,8 +89,12 @@ async fn a_member_that_leaves_withdraws_its_strikes() {
     let _group = node.shards("g", 1).pause_after_crashes(true).lead(work).await.unwrap();
     within(started.recv()).await;
     let roster = LeaseName::new(ROSTER).unwrap();
-    assert_eq!(store.candidates(&roster).await.unwrap().len(), 1);
+    let id = AttemptId::random();
+    let replica = ReplicaId::new(format!("1.0000000000000001.1.{}", String::from(id))).unwrap();
+    let strike_of_another = Candidacy { name: roster.clone(), replica, id, priority: 1 };
+    store.announce(&strike_of_another, TTL * 10).await.unwrap();
+    assert_eq!(store.candidates(&roster).await.unwrap().len(), 2);
 
-    node.shutdown(TTL).await;
-    assert_eq!(store.candidates(&roster).await.unwrap(), []);
+    assert_eq!(node.shutdown(TTL).await, Stopped::Clean);
+    assert_eq!(store.candidates(&roster).await.unwrap(), [strike_of_another]);
 }
