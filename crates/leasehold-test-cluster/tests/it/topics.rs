@@ -58,10 +58,15 @@ async fn produce(shop: &Shop) -> ! {
 }
 
 async fn lose_commits(shop: &Shop) -> ! {
+    lose_commits_after(shop, || ()).await
+}
+
+async fn lose_commits_after(shop: &Shop, before_each: impl Fn()) -> ! {
     loop {
         sleep(rand::random_range(0..8000) * MS).await;
         let standby = shop.database.snapshot();
         sleep(rand::random_range(0..4000) * MS).await;
+        before_each();
         shop.database.fail_over(standby);
     }
 }

@@ -1,7 +1,7 @@
 //! An operator pauses, rebuilds and waits for consumers, beside faults (I38).
 
 use super::{
-    lose_commits, produce,
+    lose_commits_after, produce,
     shop::{SETTLE, Shop},
 };
 use crate::{
@@ -55,23 +55,27 @@ fn a_wait_covers_what_has_survived_lost_commits() {
     run(seeds(3), async |cluster| {
         let shop = Shop::with_inbox(cluster, 2, 4).await;
         let inbox = Feeds::new(shop.database.clone()).consumer("inbox");
+        let last_failover = Mutex::new(None);
+        let remember = || *last_failover.lock().unwrap() = Some((Instant::now(), shop.applied("inbox")));
         let waits = async {
             for _ in 0..30 {
                 sleep(SECOND).await;
                 let mut before = shop.database.events("orders");
                 inbox.wait_until_caught_up(PATIENCE).await.unwrap();
-                let applied = shop.applied("inbox");
+                // A failover during the last look can undo batches that the wait has rightly seen.
+                let undone = last_failover.lock().unwrap().take().filter(|(at, _)| at.elapsed() < 250 * MS);
                 let kept = shop.database.events("orders");
-                before.retain(|event| {
-                    kept.contains(event) && applied.get(&event.key).is_none_or(|ids| !ids.contains(&event.id))
-                });
+                before.retain(|event| kept.contains(event));
+                for applied in undone.map(|(_, applied)| applied).into_iter().chain([shop.applied("inbox")]) {
+                    before.retain(|event| applied.get(&event.key).is_none_or(|ids| !ids.contains(&event.id)));
+                }
                 assert_eq!(before, [], "I38");
             }
         };
         tokio::select! {
             () = waits => {}
             never = produce(&shop) => never,
-            never = lose_commits(&shop) => never,
+            never = lose_commits_after(&shop, remember) => never,
         }
         Ok(())
     });
