@@ -198,7 +198,13 @@ impl Postgres {
                      still be running; it is safe to retry: {why}"
                 )))
             }
-            Err(failure) => Err(failure.into()),
+            Err(failure) => {
+                // A foreign `layout` explains the missing column better than the server does.
+                if failure.code == Some(SqlState::UNDEFINED_COLUMN) {
+                    self.read_layout(Install::Always).await?;
+                }
+                Err(failure.into())
+            }
         }
     }
 
@@ -239,6 +245,12 @@ impl Postgres {
                     "{} has no tables for entities in the schema {schema}: call `Storage::install`, \
                      add `migrate=true` to the address, run `leasehold doctor --migrate --database URL`, \
                      or have the text of `Storage::postgres_sql` run",
+                    self.address
+                )))
+            }
+            Err(Failure { refusal: Some(refusal), .. }) if *refusal.code() == SqlState::UNDEFINED_COLUMN => {
+                Err(StorageError::Config(format!(
+                    "in {}, {schema}.layout is a table of another program: name another schema with `schema=`",
                     self.address
                 )))
             }

@@ -61,6 +61,18 @@ async fn a_role_without_grants_is_told_where_to_find_them() {
 
 #[cfg(feature = "_all-tests")]
 #[tokio::test]
+async fn the_table_of_another_program_is_not_taken_for_an_old_backup() {
+    let cluster = Cluster::postgres().await;
+    cluster.sql("CREATE SCHEMA other_entity; CREATE TABLE other_entity.layout (page text)");
+    for migrate in [false, true] {
+        let url = format!("{}?schema=other&migrate={migrate}", cluster.url().split('?').next().unwrap());
+        let error = Storage::connect(&url).await.unwrap_err().to_string();
+        assert!(error.contains("other_entity.layout is a table of another program"), "{error}");
+    }
+}
+
+#[cfg(feature = "_all-tests")]
+#[tokio::test]
 async fn a_row_that_a_policy_hides_is_not_taken_for_a_missing_one() {
     let cluster = Cluster::postgres().await;
     drop(cluster.storage().await);
