@@ -72,9 +72,12 @@
 //!
 //! # Poolers
 //! Behind a pooler that gives each transaction another session, the driver uses unnamed statements and no
-//! session settings. Behind any pooler, a connection has one request in flight. The driver recognizes the errors of
-//! PgBouncer, Supavisor and Neon's proxy by their text. The tests run a real PgBouncer, but use only the error
-//! messages of the other two.
+//! session settings. Behind any pooler, a connection has one request in flight. The driver recognizes the
+//! errors of PgBouncer, Supavisor and Neon's proxy by their text. The tests run a real PgBouncer, but use
+//! only the error messages of the other two.
+//!
+//! PgBouncer may log `unsupported startup parameter: options`. That is harmless, because the driver then logs
+//! in without them.
 //!
 //! # Warnings
 //! When the store is opened, it warns of the settings that `leasehold doctor` reports too: `fsync`,
