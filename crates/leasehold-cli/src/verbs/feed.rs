@@ -84,7 +84,8 @@ async fn list_skipped(database: &FeedDatabase, consumer: Option<&str>, json: boo
     let mut skips = database.skipped().await?;
     skips.retain(|skip| consumer.is_none_or(|name| name == skip.consumer));
     if skips.is_empty() {
-        say::note(format_args!("{} knows of no such skip", database.address));
+        let owner = consumer.map_or_else(String::new, |name| format!(" of `{name}`"));
+        say::note(format_args!("{} lists no skipped records{owner}", database.address));
     }
     if json {
         return Ok(say::answer(&json_lines(&skips), Exit::Done));

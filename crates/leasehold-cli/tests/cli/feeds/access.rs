@@ -98,7 +98,10 @@ fn the_manuals_read_only_role_lists_and_changes_nothing() {
         has(&out, &["has parked the key ann", "LEASEHOLD_DATABASE"]);
         assert!(!command_in(&out, "Retry it now").contains("postgres"));
     }
-    succeeds(&mut command("feed list --skipped"));
+    for (line, remark) in [("feed list", "records\n"), ("feed list totals", "records of `totals`\n")] {
+        let (code, _, remarks) = output(&mut command(&format!("{line} --skipped")));
+        assert!(code == 0 && remarks.ends_with(&format!("lists no skipped {remark}")), "{remarks}");
+    }
     exits(&mut command("feed pause relay:hooks"), 69, "read-only");
 }
 
