@@ -300,7 +300,7 @@ pub(crate) fn remedy(quoted_schema: &str, code: Option<&SqlState>) -> Option<Str
             ))
         }
         SqlState::INSUFFICIENT_PRIVILEGE => Some(format!(
-            "grant this role what `leasehold doctor --print-sql --role` prints; a producer needs only USAGE ON \
+            "grant this role what `leasehold doctor --print-sql --role NAME --store URL` prints; a producer needs only USAGE ON \
              SCHEMA {quoted_schema}, and EXECUTE ON FUNCTION {quoted_schema}.append"
         )),
         _ => None,

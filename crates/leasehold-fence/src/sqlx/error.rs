@@ -43,7 +43,7 @@ pub enum TransactionError<E> {
     /// The table of the slots' marks is missing, or this role may not use it.
     #[error(
         "the slot cannot be marked ({}); nothing was written: call `Database::install`, and grant this role \
-         the privileges that `leasehold doctor --print-sql --role` prints",
+         the privileges that `leasehold doctor --print-sql --role NAME --store URL` prints",
         describe_error(.0)
     )]
     NoMarks(sqlx::Error),

@@ -103,7 +103,7 @@ impl Admin {
         let missing = tables.missing_rights().await?.join("; ");
         if !missing.is_empty() {
             let text = format!(
-                "To serve entities, this role lacks {missing}. `leasehold doctor --print-sql --role ROLE` \
+                "To serve entities, this role lacks {missing}. `leasehold doctor --print-sql --role ROLE --database URL` \
                 prints the grants."
             );
             findings.push(finding(Danger, "rights-missing", &text));
