@@ -4,7 +4,7 @@ use super::{
     fleet::{Callers, Fleet, failed},
     server::{Server, TimeLimit},
 };
-use crate::actors::stage::{MS, SECOND, Stage, TTL, name_of};
+use crate::actors::stage::{MS, SECOND, Stage, name_of};
 use futures_util::future::join_all;
 use leasehold::{Node, Stopped, store::Roster};
 use std::{future::pending, time::Duration};
@@ -94,14 +94,16 @@ async fn a_shutdown_does_not_wait_for_the_reads_of_callers_that_have_left() {
 #[ignore = "takes long"]
 async fn the_limit_rises_at_a_slow_store_although_some_requests_meet_the_target() {
     let stage = Stage::new();
-    // The requests for these names take one round trip or two.
+    // The requests for these names take one to three round trips.
     use_names_elsewhere(&stage, 250).await;
     let fleet = one_node(&stage, 1_500 * MS).await;
     let node = &fleet.nodes[0];
-    let patient = Callers { wait: TTL + 60 * SECOND, ..Callers::ORDERS };
+    // The random pauses between probes decide how often the longest requests lower the limit, so the burst takes
+    // 55 to 90 s. A limit that stayed near two would need over ten minutes.
+    let patient = Callers { wait: 180 * SECOND, ..Callers::ORDERS };
     let outer = node.lease("outer").hold_scoped(async |_| {
         let held = join_all((0..250).map(|at| patient.hold(node.lease(format!("order/{at}"))))).await;
         Ok::<_, ()>(held.into_iter().filter(|is_served| *is_served).count())
     });
-    assert_eq!(outer.await.unwrap().output, Ok(250), "I19");
+    assert_eq!(outer.await.unwrap().output, Ok(250));
 }
