@@ -503,11 +503,11 @@ fn duration_of(millis: i64) -> Duration {
     Duration::from_millis(millis.try_into().unwrap_or(0))
 }
 
-/// The error of [`Install::Never`] for a database without tables.
 /// The end of the error for a database that has no tables for entities.
 pub(crate) const NO_TABLES: &str = "has no tables for entities: check the address, \
     or create them with `leasehold doctor --migrate --database URL`";
 
+/// The error of [`Install::Never`] for a database without tables.
 fn no_tables(address: &str) -> StorageError {
     StorageError::Database(format!("{address} {NO_TABLES}"))
 }

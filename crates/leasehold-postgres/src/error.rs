@@ -187,8 +187,8 @@ fn advice(code: &SqlState) -> Option<&'static str> {
             "check the user, its LOGIN privilege, and pg_hba.conf, which may require sslmode=require"
         }
         SqlState::INSUFFICIENT_PRIVILEGE => {
-            "the user needs the privileges that `leasehold doctor --print-sql --role USER --store URL` prints; to migrate, \
-             it must own the schema, or be allowed to create it"
+            "the user needs the privileges that `leasehold doctor --print-sql --role USER --store URL` prints; \
+             to migrate, it must own the schema, or be allowed to create it"
         }
         SqlState::DEPENDENT_OBJECTS_STILL_EXIST => {
             "a view or function of yours uses the old layout: drop it, and migrate again"

@@ -107,11 +107,12 @@ pub(crate) fn failure(quoted_schema: &str, code: Option<&SqlState>, message: &st
     let remedy = match code {
         Some(&SqlState::UNDEFINED_TABLE) => format!(
             "create the table {quoted_schema}.progress: as the owner of that schema, run `leasehold doctor \
-             --migrate` or call `install`"
+             --migrate --store URL` or call `install`"
         ),
         Some(&SqlState::UNDEFINED_COLUMN) => {
             format!(
-                "{quoted_schema}.progress is not leasehold's table: rename it, and run `leasehold doctor --migrate`"
+                "{quoted_schema}.progress is not leasehold's table: rename it, and run `leasehold doctor \
+                 --migrate --store URL`"
             )
         }
         Some(&SqlState::INSUFFICIENT_PRIVILEGE) => {

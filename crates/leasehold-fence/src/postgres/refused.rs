@@ -141,7 +141,8 @@ pub(crate) fn advice(code: Option<&SqlState>) -> &'static str {
         SqlState::INSUFFICIENT_PRIVILEGE,
     ]) {
         "; if this is about the fence marks, install them in the database of the data (`leasehold doctor \
-         --migrate`), and grant this role the privileges that `leasehold doctor --print-sql --role NAME --store URL` prints"
+         --migrate --store URL`), and grant this role the privileges that `leasehold doctor --print-sql \
+         --role NAME --store URL` prints"
     } else if code.code() == MISSING_TOKEN {
         "; present the fence token first"
     } else {

@@ -296,12 +296,12 @@ pub(crate) fn remedy(quoted_schema: &str, code: Option<&SqlState>) -> Option<Str
         SqlState::INVALID_SCHEMA_NAME | SqlState::UNDEFINED_FUNCTION | SqlState::UNDEFINED_TABLE => {
             Some(format!(
                 "create the tables of topics in the schema {quoted_schema}: as its owner, run `leasehold doctor \
-             --migrate` or call `install`"
+                 --migrate --store URL` or call `install`"
             ))
         }
         SqlState::INSUFFICIENT_PRIVILEGE => Some(format!(
-            "grant this role what `leasehold doctor --print-sql --role NAME --store URL` prints; a producer needs only USAGE ON \
-             SCHEMA {quoted_schema}, and EXECUTE ON FUNCTION {quoted_schema}.append"
+            "grant this role what `leasehold doctor --print-sql --role NAME --store URL` prints; a producer \
+             needs only USAGE ON SCHEMA {quoted_schema}, and EXECUTE ON FUNCTION {quoted_schema}.append"
         )),
         _ => None,
     }

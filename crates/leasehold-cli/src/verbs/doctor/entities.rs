@@ -26,6 +26,12 @@ pub(super) async fn check(url: &str, needs_tables: bool) -> Result<Option<Report
     let installs_tables = false;
     let admin = match Admin::open(url, installs_tables).await {
         Err(error) if error.is_without_tables() && !needs_tables => return Ok(None),
+        Err(error) if error.is_without_tables() => {
+            say::note(
+                "no consumer was found in the database; if it is meant only for feeds, subscribe one first",
+            );
+            return Err(error.into());
+        }
         opened => opened?,
     };
     let mut findings = admin.diagnose().await?;

@@ -50,7 +50,9 @@ fn the_feeds_may_be_in_another_database_that_has_no_entities() {
     // The printed command names the file, so it needs no variable.
     let resume = command_in(&status, "End the pause");
     has(&stage.paste(&format!("unset LEASEHOLD_STORE; {resume}")), &["resumed totals"]);
-    exits(leasehold().args(["doctor", "--database", &store.url()]), 69, "has no tables for entities");
+    for cause in ["no consumer was found", "has no tables for entities"] {
+        exits(leasehold().args(["doctor", "--database", &store.url()]), 69, cause);
+    }
 }
 
 #[test]
@@ -112,7 +114,11 @@ fn the_url_chooses_the_schema_and_the_primary() {
     let url = |hosts: String| patient(&format!("postgres://postgres@{hosts}/postgres?schema=staging"));
     let staging = url(server.addr().to_string());
     exits(&mut on(&staging, &["feed", "list", "--check"]), 64, "has no consumer");
-    exits(&mut on(&staging, &["feed", "subscribe", "orders", "totals", "--start=first"]), 69, "--migrate");
+    exits(
+        &mut on(&staging, &["feed", "subscribe", "orders", "totals", "--start=first"]),
+        69,
+        "--migrate --store URL",
+    );
     succeeds(&mut on(&staging, &["doctor", "--migrate"]));
     succeeds(&mut on(&staging, &["feed", "subscribe", "orders", "totals", "--start=first"]));
     exits(&mut on(&server.url(), &["feed", "list", "--check"]), 64, "has no consumer");

@@ -103,8 +103,8 @@ impl Admin {
         let missing = tables.missing_rights().await?.join("; ");
         if !missing.is_empty() {
             let text = format!(
-                "To serve entities, this role lacks {missing}. `leasehold doctor --print-sql --role ROLE --database URL` \
-                prints the grants."
+                "To serve entities, this role lacks {missing}. `leasehold doctor --print-sql --role ROLE \
+                --database URL` prints the grants."
             );
             findings.push(finding(Danger, "rights-missing", &text));
         }

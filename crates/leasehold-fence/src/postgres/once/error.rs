@@ -20,8 +20,9 @@ pub enum OnceError<E> {
     Commit(#[from] CommitError),
     /// The table of the marks is missing, or this role may not use it. Nothing was written.
     #[error(
-        "the slot cannot be marked ({message}); nothing was written: run `leasehold doctor --migrate` in the database of \
-         the data, and grant this role the privileges that `leasehold doctor --print-sql --role NAME --store URL` prints",
+        "the slot cannot be marked ({message}); nothing was written: with the URL of the data's database, run \
+         `leasehold doctor --migrate --store URL`, and grant this role the privileges that \
+         `leasehold doctor --print-sql --role NAME --store URL` prints",
         message = describe_error(.0)
     )]
     NoMarks(#[source] Error),

@@ -38,7 +38,7 @@ fn parse<T: FromStr>(text: &str) -> Result<T, FencedError> {
 
 pub(super) fn unexpected() -> FencedError {
     FencedError::failed(
-        "a function of topics has given an unexpected answer; run `leasehold doctor --migrate`",
+        "a function of topics has given an unexpected answer; run `leasehold doctor --migrate --store URL`",
     )
 }
 

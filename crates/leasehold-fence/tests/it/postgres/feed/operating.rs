@@ -113,7 +113,7 @@ async fn a_missing_table_or_right_ends_the_consumer(stage: Stage<'_>) {
         ("REVOKE INSERT ON leasehold.progress FROM app", GRANT),
         ("REVOKE UPDATE ON leasehold.progress FROM app", GRANT),
         ("ALTER TABLE leasehold.progress DROP skip_to", "is not leasehold's table: rename it"),
-        ("DROP TABLE leasehold.progress", "run `leasehold doctor --migrate` or call `install`"),
+        ("DROP TABLE leasehold.progress", "run `leasehold doctor --migrate --store URL` or call `install`"),
     ];
     for (fault, remedy) in faults {
         stage.server.sql(&format!("{GRANT} app; {fault}"));

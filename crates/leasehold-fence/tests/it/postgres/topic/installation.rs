@@ -58,7 +58,7 @@ async fn only_the_owner_gets_the_tables_and_no_other_program_misses_them(stage: 
         install(&stage, "other").await;
         assert_eq!(server.sql(HAS_TOPICS), "f");
         let error = send(&stage, "app").await.unwrap_err();
-        assert!(error.contains("run `leasehold doctor --migrate`"), "{error}");
+        assert!(error.contains("run `leasehold doctor --migrate --store URL`"), "{error}");
 
         install(&stage, installer).await;
         assert_eq!(server.sql(OWNERS), "keeper");
