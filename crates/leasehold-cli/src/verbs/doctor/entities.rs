@@ -28,7 +28,7 @@ pub(super) async fn check(url: &str, needs_tables: bool) -> Result<Option<Report
         Err(error) if error.is_without_tables() && !needs_tables => return Ok(None),
         Err(error) if error.is_without_tables() => {
             say::note(
-                "no consumer was found in the database; if it is meant only for feeds, subscribe one first",
+                "no consumer was found in the database; if you use only topics, add one with `leasehold feed subscribe`",
             );
             return Err(error.into());
         }
