@@ -22,15 +22,17 @@ use tokio_postgres::{error::SqlState, types::Type};
 const TABLES_TEMPLATE: &str = include_str!("layout.sql");
 
 /// The tables that `leasehold-fence` installs, which a schema may have before those of a store.
-const MARK_TABLES: [&str; 9] = [
+const MARK_TABLES: [&str; 11] = [
     "mark",
     "progress",
     "progress_skip",
+    "relay_claim",
     "relay_delivery",
     "relay_queue",
     "slot_mark",
     "topic_pending",
     "topic_record",
+    "topic_retired",
     "topic_subscription",
 ];
 

@@ -61,6 +61,7 @@
 //
 // The core's `feed/topic` says what all of that needs of a database.
 
+mod delay;
 mod error;
 mod handle;
 mod limits;

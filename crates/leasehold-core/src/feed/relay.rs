@@ -7,10 +7,13 @@
 //! 1. Only the first row of a key has a time at which it is due. Each writer locks the relay's row in `progress`.
 //! 2. An outcome names its record's number and id, so a repetition or a number that was given again changes nothing.
 //! 3. Rows beyond the offset wait, and a copy replaces the rows up to the new offset. So a rewind replays in order.
+//! 4. One lease at a time makes the calls. The fence shuts out only former holders of the same lease, so the leaders of
+//!    two elections would both call for each row. A round that leaves calls under way therefore *claims* the relay for
+//!    its lease, and one that leaves none ends the claim. Meanwhile, the rounds of other leases fail.
 
 mod tables;
 
-pub use tables::{First, Name, QueueTables, Search};
+pub use tables::{Claim, First, Name, QueueTables, Search};
 
 use super::topic::Log;
 use crate::{FencedError, TraceContext};
@@ -26,6 +29,10 @@ pub const MAX_ROUND_BYTES: usize = 4 << 20;
 pub const MAX_ERROR_BYTES: usize = 1000;
 /// A count of rows ends here, so that its cost is bounded.
 pub const MAX_COUNTED_ROWS: u64 = 10_000;
+/// A claim lasts this long, by the database's clock. That bounds the wait of another lease after a crash.
+pub const CLAIM_TIME: Duration = Duration::from_secs(30);
+/// A round renews a claim that is this old.
+pub const CLAIM_RENEWAL: Duration = Duration::from_secs(5);
 
 /// How one call has ended.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -58,6 +65,8 @@ pub struct Round<'a> {
     pub topic: &'a str,
     /// The name of the subscription.
     pub consumer: &'a str,
+    /// The name of the lease under which the calls are made.
+    pub lease: &'a str,
     /// They are stored first.
     pub outcomes: &'a [Outcome],
     /// The topic's records after this number are copied next.
@@ -141,9 +150,10 @@ pub struct Parked {
 /// A database that has the queues of relays.
 ///
 /// A relay is subscribed and renamed by the methods of [`Log`], and a rename moves its queues. [`Log::split`] refuses
-/// it, and so does [`Log::unsubscribe`] while rows wait.
+/// it, and so does [`Log::unsubscribe`] while any record waits for it, in a queue or after its offset.
 pub trait Queues: Log {
-    /// Stores outcomes, copies records, and returns due rows up to the number `last`.
+    /// Stores outcomes, copies records, and returns due rows up to the number `last`. It fails while the relay has a
+    /// [rival](Self::rival).
     ///
     /// The caller has begun `tx` by [`begin_round`](Self::begin_round), and has locked the relay's row in it by a swap
     /// that has moved the offset from `after` to `last`.
@@ -160,6 +170,15 @@ pub trait Queues: Log {
     ) -> impl Future<Output = Result<Self::Transaction, FencedError>> + Send {
         Self::begin(opened, Some(timeout))
     }
+
+    /// Returns a lease other than `lease` that has claimed the relay. An empty name stands for any lease of a leader
+    /// that does not give its name.
+    fn rival(
+        &self,
+        topic: &str,
+        consumer: &str,
+        lease: &str,
+    ) -> impl Future<Output = Result<Option<String>, FencedError>> + Send;
 
     /// Returns the status of each relay of the database. Without any, it needs no table of relays.
     fn statuses(&self) -> impl Future<Output = Result<Vec<Status>, FencedError>> + Send;
@@ -190,6 +209,6 @@ pub trait Queues: Log {
         id: &str,
     ) -> impl Future<Output = Result<bool, FencedError>> + Send;
 
-    /// Is [`Log::unsubscribe`] that also deletes the rows that wait.
+    /// Is [`Log::unsubscribe`] that also drops the records that wait.
     fn discard(&self, topic: &str, consumer: &str) -> impl Future<Output = Result<bool, FencedError>> + Send;
 }

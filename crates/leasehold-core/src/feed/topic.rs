@@ -5,6 +5,7 @@
 
 mod tables;
 
+pub(super) use tables::lowest_offset;
 pub use tables::{Entry, Tables, not_subscribed, time_of};
 
 use super::{
@@ -183,7 +184,9 @@ pub struct Look {
     pub head: u64,
     /// Whether this look has left rows without a number, because it has reached its limit.
     pub has_more: bool,
-    /// How long the search for such rows took.
+    /// Whether another transaction has the right to number the topic, so that this look has numbered nothing.
+    pub is_locked: bool,
+    /// How long the search for rows without a number took.
     pub cost: Duration,
     /// The lowest eight bits of the hash of each record after the known head. `None` if all shards should read.
     pub slots: Option<Vec<u8>>,
@@ -216,7 +219,7 @@ pub trait Log: Offsets {
     /// Appends in a transaction of its own, and returns the record's id once that has committed.
     fn send(&self, record: NewRecord) -> impl Future<Output = Result<String, FencedError>> + Send;
 
-    /// Stores a subscription and its offsets. It does nothing if the subscription exists.
+    /// Stores a subscription and its offsets. It does nothing if the subscription exists, and fails for a retired name.
     ///
     /// A worker that has outlived its subscription leaves a row with the position `?`. This and `rename` replace it.
     fn subscribe(
@@ -243,7 +246,8 @@ pub trait Log: Offsets {
         count: u32,
     ) -> impl Future<Output = Result<(), FencedError>> + Send;
 
-    /// Moves a subscription and its offsets to another name. It does nothing if only that name is subscribed.
+    /// Moves a subscription and its offsets to another name, which may be retired, and retires the old one. It does
+    /// nothing if only the other name is subscribed.
     fn rename(
         &self,
         topic: &str,
@@ -251,12 +255,15 @@ pub trait Log: Offsets {
         to: &str,
     ) -> impl Future<Output = Result<(), FencedError>> + Send;
 
-    /// Removes a subscription and its offsets, and returns whether there was one.
+    /// Removes a subscription and its offsets, retires its name, and returns whether there was one.
     fn unsubscribe(
         &self,
         topic: &str,
         consumer: &str,
     ) -> impl Future<Output = Result<bool, FencedError>> + Send;
+
+    /// Lets a retired name be subscribed again, and returns whether it was retired.
+    fn revive(&self, topic: &str, consumer: &str) -> impl Future<Output = Result<bool, FencedError>> + Send;
 
     /// Deletes the oldest records that are older than `age` and before the lowest offset, and returns their
     /// number. The last record stays, and so does each at which an offset is.
@@ -313,7 +320,11 @@ pub trait AppendBlocking: Log {
 
     /// Appends the record, and returns its id.
     #[doc(hidden)]
-    fn append_blocking(connection: &Self::Connection, record: &NewRecord) -> Result<String, FencedError>;
+    fn append_blocking(
+        &self,
+        connection: &Self::Connection,
+        record: &NewRecord,
+    ) -> Result<String, FencedError>;
 }
 
 /// Returns the id of a new record, which is a UUID of version 4.

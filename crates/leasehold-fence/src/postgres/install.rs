@@ -14,6 +14,9 @@ use tokio_postgres::Client;
 /// Any number of processes may call this at once, at each start for example. The functions have a revision:
 /// those of an earlier one are replaced, and those of a later one never are.
 ///
+/// It also closes the functions again that a restore without privileges has opened to all roles, and sets the
+/// sequence of topics after a move by logical replication.
+///
 /// The role must own the schema, or the marks must already be installed. A role that may not replace earlier
 /// functions goes on with them, unless they are too old for this program.
 ///
@@ -67,6 +70,7 @@ pub(crate) fn marks() -> Objects {
         name: "marks",
         revision: 2,
         script: files.concat().replace("@holders@", &holders("l.virtualtransaction = ANY (xacts)")),
+        public_functions: &["highest"],
         // Functions without a stamp serve too, if they have the queue.
         usable: "to_regproc('@schema@.lock_mark') IS NOT NULL AND to_regclass('@schema@.slot_mark') IS NOT NULL",
     }

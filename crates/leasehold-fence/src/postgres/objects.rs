@@ -11,7 +11,8 @@
 //! | anything else | it installs. If it may not, it goes on only if [`Objects::usable`] holds |
 //!
 //! The stamp outlasts what it describes if a release without revisions, or a restore of its dump, replaces a
-//! function. The hash shows that, and the next replica of the stamp's revision repairs it.
+//! function. A restore without privileges leaves it too, and lets every role call the functions that have their
+//! owner's rights. The hash shows both, and the next replica of the stamp's revision repairs them.
 //!
 //! A revision may add functions and change bodies, but must still serve the statements of the release before it.
 
@@ -25,6 +26,8 @@ pub(crate) struct Objects {
     /// must be created with the words of [`CREATE_TABLE`], [`CREATE_VIEW`] and [`CREATE_FUNCTION`]. It may set
     /// `first_owner`, the role that gets new objects.
     pub(crate) script: String,
+    /// The functions with their owner's rights that every role may call. `script` must revoke that for all others.
+    pub(crate) public_functions: &'static [&'static str],
     /// An SQL condition for whether this program works with what is installed. It can refer to `@schema@`, and to
     /// `stored_revision`, which is 0 without a stamp.
     pub(crate) usable: &'static str,
@@ -38,7 +41,8 @@ const CREATE_FUNCTION: &str = "CREATE OR REPLACE FUNCTION @schema@.";
 /// schema's name, because the bodies of the functions are wrong after a rename.
 const STAMP: &str = r#"format('SELECT @revision@ -- %s', hashtextextended(concat('@schema@',
   ARRAY(SELECT to_regclass('@schema@.' || name) IS NULL FROM unnest(tables) name),
-  ARRAY(SELECT concat(proname, pronargs, prosecdef, proconfig, prosrc) COLLATE "C" FROM pg_proc
+  ARRAY(SELECT concat(proname, pronargs, prosecdef, proconfig, prosrc, CASE WHEN prosecdef AND proname <> ALL ('{@public@}')
+      AND has_function_privilege('public', oid, 'EXECUTE') THEN 'open' END) COLLATE "C" FROM pg_proc
     WHERE pronamespace = schema_id AND proname = ANY (functions) ORDER BY 1)), 0))"#;
 
 impl Objects {
@@ -56,6 +60,7 @@ impl Objects {
     fn sql(&self, quoted_schema: &str, is_start: bool) -> String {
         concat!(include_str!("version.sql"), include_str!("objects.sql"))
             .replace("@stamp@", STAMP)
+            .replace("@public@", &self.public_functions.join(","))
             .replace("@name@", self.name)
             .replace("@revision@", &self.revision.to_string())
             .replace("@functions@", &self.names_after(&[CREATE_FUNCTION]))

@@ -80,6 +80,10 @@ macro_rules! log_methods {
             topic::unsubscribe(self, name, who).await
         }
 
+        async fn revive(&self, name: &str, who: &str) -> Result<bool, FencedError> {
+            topic::revive(self, name, who).await
+        }
+
         async fn trim(&self, name: &str, age: Duration) -> Result<u64, FencedError> {
             topic::trim(self, name, age).await
         }
@@ -202,6 +206,11 @@ pub(crate) async fn unsubscribe(
     Ok(rows.first().is_some_and(|row| row.is_true(0)))
 }
 
+pub(crate) async fn revive(server: &impl Server, topic: &str, consumer: &str) -> Result<bool, FencedError> {
+    let rows = change(server, format!("revive({}, {})", text(topic), text(consumer))).await?;
+    Ok(rows.first().is_some_and(|row| row.is_true(0)))
+}
+
 /// Large values end a transaction of the function early, so a step can take several.
 pub(crate) async fn trim(server: &impl Server, topic: &str, age: Duration) -> Result<u64, FencedError> {
     let age = format!("pg_catalog.make_interval(secs => {})", age.as_secs_f64());
@@ -300,7 +309,7 @@ pub(crate) fn remedy(quoted_schema: &str, code: Option<&SqlState>) -> Option<Str
             ))
         }
         SqlState::INSUFFICIENT_PRIVILEGE => Some(format!(
-            "grant this role what `leasehold doctor --print-sql --role NAME --store URL` prints; a producer \
+            "grant this role what `leasehold doctor --print-sql --role NAME --database URL` prints; a producer \
              needs only USAGE ON SCHEMA {quoted_schema}, and EXECUTE ON FUNCTION {quoted_schema}.append"
         )),
         _ => None,

@@ -38,6 +38,8 @@ const STUCK_AFTER: Duration = Duration::from_mins(1);
 #[derive(Debug, Clone)]
 pub struct Database {
     pub(super) connection: Arc<Mutex<Connection>>,
+    /// The path of the file, which is empty for a database in memory. `None` if it is not UTF-8.
+    pub(super) path: Option<Arc<str>>,
     /// When the connection last changed hands.
     served_at: Arc<std::sync::Mutex<Instant>>,
     pub(super) topics: Shared,
@@ -79,6 +81,7 @@ impl Database {
     #[must_use]
     pub fn new(connection: Connection) -> Self {
         Self {
+            path: connection.path().map(Arc::from),
             connection: Arc::new(Mutex::new(connection)),
             served_at: Arc::new(Instant::now().into()),
             topics: Shared::default(),

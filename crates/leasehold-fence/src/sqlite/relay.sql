@@ -23,6 +23,14 @@ CREATE TABLE IF NOT EXISTS main.leasehold_failing_relay (
   since    INTEGER NOT NULL,
   PRIMARY KEY (topic, consumer)
 );
+-- The lease under which a relay has calls under way. The claim is void after its time.
+CREATE TABLE IF NOT EXISTS main.leasehold_relay_claim (
+  topic      TEXT NOT NULL,
+  consumer   TEXT NOT NULL,
+  lease      TEXT NOT NULL,
+  expires_at INTEGER NOT NULL,
+  PRIMARY KEY (topic, consumer)
+) WITHOUT ROWID;
 -- For operators. Its times are in UTC, and `waiting` ends at 10,000.
 CREATE VIEW IF NOT EXISTS main.leasehold_parked AS
 SELECT topic, substr(consumer, length('relay:') + 1) AS relay, key, id,

@@ -24,7 +24,7 @@ use leasehold_core::{
     },
 };
 use rusqlite::{Connection, TransactionBehavior};
-use std::{future::ready, time::Duration};
+use std::{fs::canonicalize, future::ready, time::Duration};
 use tables::File;
 use tokio::task::spawn_blocking;
 
@@ -67,6 +67,20 @@ impl Database {
             result => result.map(Some),
         };
         self.in_transaction(TransactionBehavior::Deferred, work).await
+    }
+
+    /// Fails unless `connection` has this database's file. Nobody would read a record in another one.
+    fn check_file(&self, connection: &Connection) -> Result<(), FencedError> {
+        let (Some(own), Some(other)) = (self.path.as_deref(), connection.path()) else { return Ok(()) };
+        if own == other
+            || canonicalize(own).is_ok_and(|own| canonicalize(other).is_ok_and(|other| own == other))
+        {
+            return Ok(());
+        }
+        let [own, other] = [own, other].map(|path| if path.is_empty() { ":memory:" } else { path });
+        Err(FencedError::failed(format!(
+            "the topic is in {own}, but this connection has opened {other}; pass a transaction of the topic's file"
+        )))
     }
 
     /// Like `read_topics`, for a consumer, whose subscription has created the tables.
@@ -118,6 +132,11 @@ impl Log for Database {
         self.change_topics(move |mut file| file.unsubscribe_any(&topic, &consumer)).await
     }
 
+    async fn revive(&self, topic: &str, consumer: &str) -> Result<bool, FencedError> {
+        let [topic, consumer] = [topic, consumer].map(str::to_owned);
+        self.change_topics(move |mut file| file.revive(&topic, &consumer)).await
+    }
+
     async fn trim(&self, topic: &str, age: Duration) -> Result<u64, FencedError> {
         let topic = topic.to_owned();
         self.change_topics(move |mut file| file.trim(&topic, age)).await
@@ -160,7 +179,17 @@ impl Log for Database {
 
 impl Queues for Database {
     async fn round(&self, tx: &mut Transaction, round: Round<'_>) -> Result<Due, FencedError> {
-        File(tx).round(round)
+        let mut file = File(tx);
+        // The file may be from before the claims, and a program need not change a subscription at its start.
+        if !file.has_table("leasehold_relay_claim")? {
+            file.create_tables()?;
+        }
+        file.round(round)
+    }
+
+    async fn rival(&self, topic: &str, consumer: &str, lease: &str) -> Result<Option<String>, FencedError> {
+        let [topic, consumer, lease] = [topic, consumer, lease].map(str::to_owned);
+        self.consume_topics(move |file| file.rival(Name { topic: &topic, consumer: &consumer }, &lease)).await
     }
 
     async fn statuses(&self) -> Result<Vec<Status>, FencedError> {
@@ -199,7 +228,8 @@ impl Queues for Database {
 impl AppendBlocking for Database {
     type Connection = Connection;
 
-    fn append_blocking(connection: &Connection, record: &NewRecord) -> Result<String, FencedError> {
+    fn append_blocking(&self, connection: &Connection, record: &NewRecord) -> Result<String, FencedError> {
+        self.check_file(connection)?;
         File(connection).append(record)
     }
 }
@@ -209,7 +239,7 @@ macro_rules! append_in {
     ($($tx:ty),*) => {$(
         impl Append<$tx> for Database {
             fn append(&self, tx: $tx, record: NewRecord) -> impl Future<Output = Result<String, FencedError>> + Send {
-                ready(Self::append_blocking(tx, &record))
+                ready(self.append_blocking(tx, &record))
             }
         }
     )*};

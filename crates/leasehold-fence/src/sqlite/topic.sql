@@ -18,3 +18,20 @@ CREATE TABLE IF NOT EXISTS main.leasehold_subscription (
   shards   INTEGER NOT NULL,
   PRIMARY KEY (topic, consumer)
 );
+-- An insert into the table would replace the producer's `last_insert_rowid()`. SQLite restores that after a trigger.
+CREATE VIEW IF NOT EXISTS main.leasehold_append AS
+SELECT topic, number, stamp, hash, id, key, trace, value FROM leasehold_record;
+CREATE TRIGGER IF NOT EXISTS main.leasehold_append_record INSTEAD OF INSERT ON leasehold_append BEGIN
+  INSERT INTO leasehold_record (topic, number, stamp, hash, id, key, trace, value)
+  VALUES (NEW.topic, NEW.number, NEW.stamp, NEW.hash, NEW.id, NEW.key, NEW.trace, NEW.value);
+END;
+-- The names that were renamed or unsubscribed. The trigger also binds a replica that does not know this table.
+CREATE TABLE IF NOT EXISTS main.leasehold_retired (
+  topic    TEXT NOT NULL,
+  consumer TEXT NOT NULL,
+  PRIMARY KEY (topic, consumer)
+) WITHOUT ROWID;
+CREATE TRIGGER IF NOT EXISTS main.leasehold_refuse_retired BEFORE INSERT ON leasehold_subscription
+WHEN EXISTS (SELECT 1 FROM leasehold_retired WHERE topic = NEW.topic AND consumer = NEW.consumer) BEGIN
+  SELECT RAISE(ABORT, 'this name was renamed or unsubscribed, and would apply its records again; deploy the program without that name, or free it by `leasehold feed revive`');
+END;

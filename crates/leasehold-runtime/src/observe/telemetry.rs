@@ -315,6 +315,32 @@ pub(crate) fn topics_failed(step: &'static str, cause: &str) {
     warn!(error = &*truncate(cause), "cannot {step}; it is tried again");
 }
 
+pub(crate) fn topic_locked(topic: &str, waited: Duration) {
+    warn!(
+        topic,
+        ?waited,
+        "new records of a topic wait for an open transaction, such as one that has subscribed at its end; commit it"
+    );
+}
+
+pub(crate) fn topic_slow(topic: &str, delay: Duration) {
+    warn!(
+        topic,
+        ?delay,
+        "new records of a topic are late beside a long transaction, such as a large import; commit it in parts"
+    );
+}
+
+pub(crate) fn relay_waits_for_lease(Mark { resource, lease }: &Mark, topic: &str, other_lease: &str) {
+    warn!(
+        %lease,
+        consumer = %resource,
+        topic,
+        other_lease,
+        "a relay waits while another lease has calls under way; run it under only one lease"
+    );
+}
+
 pub(crate) fn resource_recovered(Mark { resource, lease }: &Mark) {
     info!(%lease, %resource, "a resource answers again");
 }

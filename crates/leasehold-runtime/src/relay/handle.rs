@@ -62,8 +62,8 @@ impl<D: Topics, T> Topic<D, T> {
     /// Registers a [relay](crate::relay), and stores its first offset. From then on, [`trim`](Self::trim) keeps what
     /// that relay has not copied into its queues.
     ///
-    /// This is set-up, like [`subscribe`](Self::subscribe). It does nothing if the relay is subscribed, but it
-    /// subscribes a name anew that was renamed or unsubscribed, which can deliver all records again.
+    /// This is set-up, like [`subscribe`](Self::subscribe). It does nothing if the relay is subscribed, and fails
+    /// for a name that was renamed or unsubscribed, and not [revived](Self::revive).
     ///
     /// # Errors
     /// `Invalid` for a [bad name](crate::relay#limits), and otherwise `Failed` or `Unknown`. It is safe to repeat.
@@ -112,7 +112,7 @@ impl<D: Topics, T> Relay<D, T> {
     }
 
     /// Calls `function` for each record, until the term is [asked to stop](Term::quiescing). Return its result from
-    /// the worker of an election. All replicas must use the same election, and run the relay once in it.
+    /// the worker of an election. All replicas should use the same election, and must run the relay once in it.
     ///
     /// Each call is a task of the term, and begins only while [`Term::check`] succeeds. It runs in the span
     /// `relay.call`, which continues the trace of the append. That of a retry links to it.
@@ -134,6 +134,10 @@ impl<D: Topics, T> Relay<D, T> {
     /// since one has failed, the leader hands over. Its successor tries up to 32 of those keys at once, even before
     /// their `retry_in`. While nothing succeeds anywhere, each term lasts twice as long as the one before, up to an
     /// hour. Without another candidate, or outside of an election, the work stays where it is.
+    ///
+    /// # Two leases
+    /// While one lease has calls under way, a leader under another name waits, and logs a warning. So a deploy may
+    /// rename the election. If the first leader crashes, or stops during a call, the other waits for up to 30 s.
     ///
     /// # Stalls and outages
     /// Outages of the database are waited out. The copying stalls for the same gaps as
@@ -210,7 +214,7 @@ impl<D: Topics, T> Relay<D, T> {
 
     /// Gives the relay the name `to`, with its offset and its queues. If only `to` is subscribed, this does nothing.
     ///
-    /// This value keeps the old name. A leader with that name begins no more calls, and stalls. Those that it has
+    /// This value keeps the old name, which is [retired](Topic::revive). A leader with that name begins no more calls, and stalls. Those that it has
     /// under way are repeated under the new name.
     ///
     /// # Errors
@@ -222,10 +226,10 @@ impl<D: Topics, T> Relay<D, T> {
     }
 
     /// Deletes the relay's subscription and its offset, and returns whether there was one. Its leader stalls, and
-    /// records that it has not copied yet are never delivered.
+    /// its name is [retired](Topic::revive).
     ///
     /// # Errors
-    /// `Failed` while records wait in its queues, which [`discard`](Self::discard) drops. It is safe to repeat.
+    /// `Failed` while any record of the topic is not delivered, which [`discard`](Self::discard) drops. It is safe to repeat.
     pub async fn unsubscribe(&self) -> Result<bool, TopicError> {
         let Self { topic, consumer, .. } = self;
         topic.explain("unsubscribe from", topic.database.unsubscribe(topic.name(), consumer).await)

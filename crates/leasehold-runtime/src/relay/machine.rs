@@ -11,6 +11,7 @@
 //! 5. Ten failed rounds in a row end the relay. An outage is no such failure, because a round waits for its end.
 //! 6. A stop begins no call. It waits for first attempts for two fifths of its time, and for retries for at most two
 //!    seconds, or a key that always hangs would hold up each handoff. It stores all outcomes that it can.
+//! 7. While another lease has calls under way, no round runs, and none counts as failed. The relay asks each second.
 
 #[cfg(test)]
 mod tests;
@@ -51,6 +52,8 @@ pub(super) struct Machine {
     failed_rounds: u32,
     /// The end of the pause after a failed round.
     paused_until: Instant,
+    /// Whether another lease had calls under way when the relay last asked.
+    has_rival: bool,
     stop: Option<Stop>,
 }
 
@@ -87,6 +90,7 @@ impl Machine {
             next_round: now,
             failed_rounds: 0,
             paused_until: now,
+            has_rival: false,
             stop: None,
         }
     }
@@ -176,6 +180,19 @@ impl Machine {
         self.failed_rounds >= MAX_FAILED_ROUNDS
     }
 
+    pub(super) const fn has_rival(&self) -> bool {
+        self.has_rival
+    }
+
+    /// The database has said whether another lease has calls under way.
+    pub(super) fn on_rival_checked(&mut self, has_rival: bool, now: Instant) {
+        self.has_rival = has_rival;
+        if has_rival {
+            self.failed_rounds = 0;
+            self.paused_until = now + POLL;
+        }
+    }
+
     /// Takes the result of a key's call, and returns its outcome. It must not be called during a round.
     pub(super) fn on_call_ended(&mut self, key: String, result: Result<(), CallFailure>) -> &Outcome {
         let call = self.running.remove(&key).expect("each call has begun by `on_committed`, and ends once");
@@ -219,7 +236,7 @@ impl Machine {
     /// Returns whether a stop is complete. `can_store` is false if no round can run, as without a subscription.
     pub(super) fn has_stopped(&self, can_store: bool, now: Instant) -> bool {
         let Some(stop) = self.stop else { return false };
-        let has_given_up = !can_store || self.failed_rounds > 0 && now >= stop.halfway;
+        let has_given_up = !can_store || self.has_rival || self.failed_rounds > 0 && now >= stop.halfway;
         self.waits_for_calls_until().is_none_or(|until| now >= until)
             && (self.outcomes.is_empty() || has_given_up)
     }

@@ -188,6 +188,9 @@ impl<D: Queues> Runner<D> {
     }
 
     async fn use_database(&mut self) -> Result<(), BoxError> {
+        if self.machine.has_rival() && self.check_rival().await? {
+            return Ok(());
+        }
         let has_records = self.copier.read().await?;
         if !self.copier.is_ready() {
             return Ok(());
@@ -200,6 +203,26 @@ impl<D: Queues> Runner<D> {
             self.round().await?;
         }
         Ok(())
+    }
+
+    /// Returns whether another lease has calls under way. Without an answer, the next round finds that out.
+    async fn check_rival(&mut self) -> Result<bool, BoxError> {
+        let Shared { term, shard, mark, .. } = &*self.shared;
+        let stop = StopRequest::of(term);
+        let request = self.database.rival(&shard.topic, &shard.consumer, mark.lease.as_str());
+        let rival = tokio::select! {
+            biased;
+            () = stop.made() => None,
+            answer = timeout(STATUS_TIMEOUT, request) => answer.ok().and_then(Result::ok).flatten(),
+        };
+        if let Some(rival) = &rival {
+            if !self.machine.has_rival() {
+                telemetry::relay_waits_for_lease(mark, &shard.topic, rival);
+            }
+            self.copier.stand_by()?;
+        }
+        self.machine.on_rival_checked(rival.is_some(), Instant::now());
+        Ok(rival.is_some())
     }
 
     async fn check_status(&mut self) {
@@ -244,6 +267,7 @@ impl<D: Queues> Runner<D> {
         let round = Round {
             topic,
             consumer,
+            lease: self.shared.mark.lease.as_str(),
             outcomes: self.machine.outcomes(),
             after: 0,
             last: 0,
@@ -261,7 +285,9 @@ impl<D: Queues> Runner<D> {
                 }
             }
             RoundEnd::Failed(error) => {
-                if self.machine.on_round_failed(Instant::now()) {
+                // The rounds of a rival move the offset, so this one may have failed before it has met the claim.
+                if !self.check_rival().await? && self.machine.on_round_failed(Instant::now()) {
+                    let Shard { topic, consumer, .. } = &self.shared.shard;
                     let error = format!("{MAX_FAILED_ROUNDS} rounds in a row have failed: {error}");
                     return Err(format!("{consumer} of the topic {topic} has ended: {error}").into());
                 }

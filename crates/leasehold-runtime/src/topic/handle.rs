@@ -2,7 +2,7 @@
 
 use super::{
     error::{TopicError, TopicErrorKind},
-    limits::{new_record, validate_count, validate_names, validate_topic},
+    limits::{new_record, validate_count, validate_names, validate_subscription, validate_topic},
     pace::Hint,
     subscription::Subscription,
     watcher::{Attachment, Watchers},
@@ -90,7 +90,7 @@ impl<D: Topics, T: Serialize> Topic<D, T> {
     ///
     /// `tx` must belong to the topic's database. Pass `&mut *tx` in a [`Handler`](crate::feed::Handler) and with sqlx,
     /// and `&tx` with tokio-postgres or rusqlite. On SQLite, this call runs the statement on the calling thread,
-    /// before the future is polled.
+    /// before the future is polled, and refuses a connection to another file.
     ///
     /// On PostgreSQL, the record is in the parameters of an unnamed statement, so it works behind a pooler, and is in
     /// no statement's text. That takes one round trip with tokio-postgres. With sqlx it takes two, and fails unless
@@ -126,7 +126,10 @@ impl<D: Topics, T: Serialize> Topic<D, T> {
     where
         D: AppendBlocking,
     {
-        self.on_appended(D::append_blocking(tx, &new_record(&self.name, key, value)?), Hint::Appended)
+        self.on_appended(
+            self.database.append_blocking(tx, &new_record(&self.name, key, value)?),
+            Hint::Appended,
+        )
     }
 
     /// Appends a record in a transaction of its own, and returns its [id](super::Event::id) once that has committed.
@@ -157,14 +160,14 @@ impl<D: Topics, T> Topic<D, T> {
     /// keeps what that consumer has not read.
     ///
     /// This is set-up, like `CREATE TABLE`. If the consumer is subscribed, it does nothing, even with another count
-    /// or start, or if offsets were lost. But it subscribes a name anew that was renamed or unsubscribed, which can
-    /// apply all records again. So prefer a migration, which runs once, to the start of each replica.
+    /// or start, or if offsets were lost. So each replica may call it at its start.
     ///
     /// `count` is a power of two, up to 256. Each shard passes over every record, so begin small, and
     /// [`split`](Self::split) later.
     ///
     /// # Errors
-    /// `Invalid` for a bad name or count, and otherwise `Failed` or `Unknown`. It is safe to repeat.
+    /// `Invalid` for a bad name or count, and otherwise `Failed` or `Unknown`. It is safe to repeat. It is `Failed`
+    /// for a name that was renamed or unsubscribed, and not [revived](Self::revive).
     pub async fn subscribe(&self, consumer: &str, count: u32, start: Start) -> Result<(), TopicError> {
         validate_names(&self.name, consumer)?;
         validate_count(count)?;
@@ -206,7 +209,8 @@ impl<D: Topics, T> Topic<D, T> {
     }
 
     /// Gives a consumer the name `to`, with all its offsets. Workers with the old name commit nothing more, and
-    /// stall. If only `to` is subscribed, this does nothing.
+    /// stall, and that name is [retired](Self::revive). `to` may be retired, so you can rename a consumer back. If only
+    /// `to` is subscribed, this does nothing.
     ///
     /// # Errors
     /// `Failed` if both names are subscribed, or neither is. Otherwise like [`subscribe`](Self::subscribe).
@@ -217,13 +221,25 @@ impl<D: Topics, T> Topic<D, T> {
     }
 
     /// Deletes a consumer's subscription and its offsets, and returns whether there was one. Its workers commit
-    /// nothing more, and it no longer holds [`trim`](Self::trim) back.
+    /// nothing more, and it no longer holds [`trim`](Self::trim) back. Its name is [retired](Self::revive).
     ///
     /// # Errors
     /// Like [`subscribe`](Self::subscribe).
     pub async fn unsubscribe(&self, consumer: &str) -> Result<bool, TopicError> {
         validate_names(&self.name, consumer)?;
         self.explain("unsubscribe from", self.database.unsubscribe(&self.name, consumer).await)
+    }
+
+    /// Lets a retired name be subscribed again, and returns whether it was retired. For a relay, pass `relay:NAME`.
+    ///
+    /// A rename or an unsubscription retires a name, so that an old replica cannot subscribe it at its start, and
+    /// apply all records again. So call this by hand or in a test, and not at each start.
+    ///
+    /// # Errors
+    /// `Invalid` for a bad name, and otherwise `Failed` or `Unknown`. It is safe to repeat.
+    pub async fn revive(&self, consumer: &str) -> Result<bool, TopicError> {
+        validate_subscription(&self.name, consumer)?;
+        self.explain("revive a name of", self.database.revive(&self.name, consumer).await)
     }
 
     /// Deletes the records that are older than `age`, and that all subscribed consumers have read. It returns their

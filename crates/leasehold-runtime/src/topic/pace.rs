@@ -132,6 +132,10 @@ impl Rest {
         self.until.is_none_or(|until| until <= now)
     }
 
+    pub(super) fn time_left(&self, now: Instant) -> Duration {
+        self.until.map_or(Duration::ZERO, |until| until.saturating_duration_since(now))
+    }
+
     pub(super) fn on_look(&mut self, look: &Look, now: Instant) {
         let cost = std::mem::replace(&mut self.last_cost, look.cost).min(look.cost);
         let rest = cost.saturating_mul(REST_FACTOR).min(MAX_REST);
@@ -204,7 +208,7 @@ mod tests {
         let now = Instant::now();
         let mut rest = Rest::default();
         let mut search = |cost, has_more| {
-            rest.on_look(&Look { head: 0, has_more, cost: millis(cost), slots: None }, now);
+            rest.on_look(&Look { head: 0, has_more, is_locked: false, cost: millis(cost), slots: None }, now);
             rest.until.map(|until| until - now)
         };
         assert_eq!(search(9, false), None);

@@ -3,7 +3,10 @@
 //!
 //! Nothing here decides what a shard reads. A missed wake-up delays a record until that shard's next poll.
 
-use super::pace::{Found, Hint, Pace, Rest};
+use super::{
+    delay::{Delay, DelayMonitor},
+    pace::{Found, Hint, Pace, Rest},
+};
 use crate::observe::{
     Measurement,
     resources::{ResourceTelemetry, cause_of},
@@ -68,6 +71,7 @@ struct Watched {
     /// `None` before the first look, and after a failure, in which the database may have lost commits.
     head: Option<u64>,
     rest: Rest,
+    delays: DelayMonitor,
 }
 
 /// A shard that is being consumed.
@@ -176,7 +180,16 @@ impl Watcher {
             let answer =
                 if topics.is_empty() { Ok(Vec::new()) } else { ask(limit, database.look(&topics)).await };
             match answer {
-                Ok(looks) => lock(&self.state).on_answer(&topics, &looks, Instant::now()),
+                Ok(looks) => {
+                    // A subscriber of the log may append, which needs the state.
+                    let delays = lock(&self.state).on_answer(&topics, &looks, Instant::now());
+                    for (topic, delay) in delays {
+                        match delay {
+                            Delay::Locked(waited) => telemetry::topic_locked(topic, waited),
+                            Delay::Resting(rest) => telemetry::topic_slow(topic, rest),
+                        }
+                    }
+                }
                 Err(failure) => {
                     lock(&self.state).on_failure(failure.has_timed_out, Instant::now());
                     warning.log(&failure.cause);
@@ -258,15 +271,27 @@ impl State {
         (due.map(|(name, watched)| (name.clone(), watched.head.unwrap_or(0))).collect(), self.pace.timeout())
     }
 
-    fn on_answer(&mut self, topics: &[(String, u64)], looks: &[Look], now: Instant) {
+    /// Returns the topics to warn of.
+    fn on_answer<'a>(
+        &mut self,
+        topics: &'a [(String, u64)],
+        looks: &[Look],
+        now: Instant,
+    ) -> Vec<(&'a str, Delay)> {
         let mut found = Found::Nothing;
+        let mut delays = Vec::new();
         for ((name, _), look) in topics.iter().zip(looks) {
             if let Some(watched) = self.topics.get_mut(name) {
+                let is_stuck = look.is_locked && watched.head == Some(look.head);
                 found = found.max(watched.on_look(look, now));
+                if let Some(delay) = watched.delays.on_look(is_stuck, watched.rest.time_left(now), now) {
+                    delays.push((name.as_str(), delay));
+                }
             }
         }
         self.is_failing = false;
         self.pace.on_answer(found, now);
+        delays
     }
 
     fn on_failure(&mut self, has_timed_out: bool, now: Instant) {

@@ -25,7 +25,7 @@ use leasehold::{
 };
 use queues::KeyQueues;
 use std::{
-    collections::{BTreeMap, HashMap},
+    collections::{BTreeMap, BTreeSet, HashMap},
     sync::Mutex,
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
@@ -36,6 +36,7 @@ use tokio::time::Instant;
 pub(super) struct Stored {
     records: BTreeMap<String, BTreeMap<u64, (Entry, StoredRecord)>>,
     counts: BTreeMap<(String, String), u32>,
+    retired: BTreeSet<(String, String)>,
     queues: BTreeMap<(String, String), KeyQueues>,
     skips: Vec<Skip>,
 }
@@ -177,6 +178,20 @@ impl Tables for View<'_> {
         Ok(())
     }
 
+    fn is_retired(&self, topic: &str, consumer: &str) -> Result<bool, FencedError> {
+        Ok(self.stored.retired.contains(&(topic.to_owned(), consumer.to_owned())))
+    }
+
+    fn set_retired(&mut self, topic: &str, consumer: &str, is_retired: bool) -> Result<(), FencedError> {
+        let key = (topic.to_owned(), consumer.to_owned());
+        if is_retired {
+            self.stored.retired.insert(key);
+        } else {
+            self.stored.retired.remove(&key);
+        }
+        Ok(())
+    }
+
     fn row(&self, key: &Key) -> Result<Option<Row>, FencedError> {
         Ok(self.rows.get(key).cloned())
     }
@@ -284,6 +299,11 @@ impl<T: Send + 'static> Log for TestResource<T> {
         self.change_topics(move |view| view.unsubscribe_any(&topic, &consumer)).await
     }
 
+    async fn revive(&self, topic: &str, consumer: &str) -> Result<bool, FencedError> {
+        let [topic, consumer] = [topic, consumer].map(str::to_owned);
+        self.change_topics(move |view| view.revive(&topic, &consumer)).await
+    }
+
     async fn trim(&self, topic: &str, age: Duration) -> Result<u64, FencedError> {
         let topic = topic.to_owned();
         self.change_topics(move |view| view.trim(&topic, age)).await
@@ -327,6 +347,11 @@ impl<T: Send + 'static> Log for TestResource<T> {
 
 impl<T: Send + 'static> Append<&mut TestTransaction<T>> for TestResource<T> {
     async fn append(&self, tx: &mut TestTransaction<T>, record: NewRecord) -> Result<String, FencedError> {
+        if !tx.belongs_to(self) {
+            return Err(FencedError::failed(
+                "this transaction belongs to another resource; pass a transaction of the topic's resource",
+            ));
+        }
         let id = random_id();
         let stored_id = id.clone();
         tx.topic_writes.push(Box::new(move |view| view.append(stored_id, record)));

@@ -48,6 +48,10 @@ impl<T: Send + 'static> TestTransaction<T> {
         self.writes.push(Box::new(work));
     }
 
+    pub(super) fn belongs_to(&self, resource: &TestResource<T>) -> bool {
+        std::ptr::eq(&*self.opened.server, &*resource.0)
+    }
+
     async fn row(&mut self, key: &Key) -> Result<Row, FencedError> {
         let rows = self.opened.server.progress.clone();
         let key = key.clone();
@@ -143,14 +147,15 @@ impl<T: Send + 'static> Destination for TestResource<T> {
                 return Err(FencedError::unknown("a failover has ended the transaction"));
             }
             let mut rows = lock(&server.progress);
-            let row = rows.entry(key).or_insert_with(|| Row::at(UNDECIDED));
+            let row = rows.entry(key.clone()).or_insert_with(|| Row::at(UNDECIDED));
             if row.position != from {
                 return Err(FencedError::failed("the position was changed during the transaction"));
             }
-            *row = to;
+            // A round fails if another lease has claimed its relay meanwhile, and must then not move the offset.
             for write in topic_writes {
                 server.topics.with(&mut rows, write)?;
             }
+            rows.insert(key, to);
             for write in writes {
                 write(state);
             }

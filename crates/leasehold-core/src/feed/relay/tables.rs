@@ -3,11 +3,12 @@
 //! Times are in microseconds since 1970. No rule fails after its first change, unless the database does.
 
 use super::{
-    Delivery, Due, Failure, MAX_COUNTED_ROWS, MAX_ROUND_BYTES, Outcome, PREFIX, Parked, Round, Status,
+    CLAIM_RENEWAL, CLAIM_TIME, Delivery, Due, Failure, MAX_COUNTED_ROWS, MAX_ROUND_BYTES, Outcome, PREFIX,
+    Parked, Round, Status,
 };
 use crate::{
     FencedError,
-    feed::topic::{Offset, Shard, StoredRecord, Tables, not_subscribed, time_of},
+    feed::topic::{Offset, Shard, StoredRecord, Tables, lowest_offset, not_subscribed, time_of},
 };
 use std::{collections::HashSet, ops::RangeInclusive, time::Duration};
 
@@ -37,6 +38,22 @@ pub struct First {
     pub failures: u32,
     /// The error of the last of them.
     pub error: Option<String>,
+}
+
+/// The lease under which a relay has calls under way.
+#[derive(Debug, Clone)]
+pub struct Claim {
+    /// The name of the lease.
+    pub lease: String,
+    /// When the claim becomes void.
+    pub expires_at: i64,
+}
+
+impl Claim {
+    /// Returns `None` once the claim has expired.
+    fn time_left(&self, now: i64) -> Option<Duration> {
+        time_of(self.expires_at).duration_since(time_of(now)).ok()
+    }
 }
 
 /// Selects among the first rows of a relay's keys.
@@ -97,9 +114,29 @@ pub trait QueueTables: Tables {
     /// Stores or deletes that time.
     fn set_failing_since(&mut self, relay: Name<'_>, since: Option<i64>) -> Result<(), FencedError>;
 
+    /// Returns the relay's claim, which may have expired.
+    fn claim(&self, relay: Name<'_>) -> Result<Option<Claim>, FencedError>;
+
+    /// Stores or deletes that claim.
+    fn set_claim(&mut self, relay: Name<'_>, claim: Option<Claim>) -> Result<(), FencedError>;
+
+    /// Returns a lease other than `lease` that has claimed the relay.
+    fn rival(&self, relay: Name<'_>, lease: &str) -> Result<Option<String>, FencedError> {
+        let Some(claim) = self.claim(relay)?.filter(|claim| claim.lease != lease) else { return Ok(None) };
+        // A claim that is too far ahead is from before a step of the clock.
+        let is_valid = claim.time_left(self.now()?).is_some_and(|left| left <= 2 * CLAIM_TIME);
+        Ok(is_valid.then_some(claim.lease))
+    }
+
     /// Stores outcomes, copies records, and returns due rows.
     fn round(&mut self, round: Round<'_>) -> Result<Due, FencedError> {
         let relay = Name { topic: round.topic, consumer: round.consumer };
+        if let Some(rival) = self.rival(relay, round.lease)? {
+            return Err(FencedError::failed(format!(
+                "{} of the topic {} has calls under way under the lease \"{rival}\"; run a relay under only one lease",
+                relay.consumer, relay.topic
+            )));
+        }
         let now = self.now()?;
         store_outcomes(self, relay, round.outcomes, now)?;
         copy(self, relay, round.after, round.last, now)?;
@@ -107,7 +144,13 @@ pub trait QueueTables: Tables {
         for row in find(self, relay, resting, round.probes, &HashSet::new())? {
             self.update(relay, First { due: now, ..row })?;
         }
-        fetch(self, relay, round, now)
+        let due = fetch(self, relay, round, now)?;
+        if round.running.is_empty() && due.deliveries.is_empty() {
+            self.set_claim(relay, None)?;
+        } else {
+            renew_claim(self, relay, round.lease, now)?;
+        }
+        Ok(due)
     }
 
     /// Returns the status of each relay.
@@ -163,6 +206,7 @@ pub trait QueueTables: Tables {
     fn discard(&mut self, relay: Name<'_>) -> Result<bool, FencedError> {
         self.move_queues(relay, None)?;
         self.set_failing_since(relay, None)?;
+        self.set_claim(relay, None)?;
         self.unsubscribe(relay.topic, relay.consumer)
     }
 
@@ -192,7 +236,10 @@ pub trait QueueTables: Tables {
         check_empty(self, new)?;
         self.rename(topic, consumer, to)?;
         let since = self.failing_since(old)?;
+        let claim = self.claim(old)?;
         self.move_queues(old, Some(to))?;
+        self.set_claim(old, None)?;
+        self.set_claim(new, claim)?;
         self.set_failing_since(old, None)?;
         self.set_failing_since(new, since)
     }
@@ -213,14 +260,38 @@ fn check_subscription(tables: &(impl QueueTables + ?Sized), relay: Name<'_>) -> 
     tables.count(topic, consumer)?.map(drop).ok_or_else(|| not_subscribed(topic, consumer))
 }
 
+fn shard_of(relay: Name<'_>) -> Shard {
+    Shard { topic: relay.topic.to_owned(), consumer: relay.consumer.to_owned(), index: 0, count: 1 }
+}
+
+/// Fails while a record waits for the relay, in a queue or after its offset.
 fn check_empty(tables: &(impl QueueTables + ?Sized), relay: Name<'_>) -> Result<(), FencedError> {
-    if tables.has_queues(relay)? {
-        let Name { topic, consumer } = relay;
+    let Name { topic, consumer } = relay;
+    let shard = shard_of(relay);
+    let is_behind = consumer.starts_with(PREFIX)
+        && tables.count(topic, consumer)?.is_some()
+        && lowest_offset(tables, &shard)? < tables.head(topic)?;
+    if is_behind || tables.has_queues(relay)? {
         return Err(FencedError::failed(format!(
-            "records of {topic} still wait in the queues of {consumer}; let it deliver them, or `discard` it"
+            "records of {topic} still wait for {consumer}; let it deliver them, or `discard` it"
         )));
     }
     Ok(())
+}
+
+fn renew_claim(
+    tables: &mut (impl QueueTables + ?Sized),
+    relay: Name<'_>,
+    lease: &str,
+    now: i64,
+) -> Result<(), FencedError> {
+    let own = tables.claim(relay)?.filter(|claim| claim.lease == lease);
+    let age = own.and_then(|claim| CLAIM_TIME.checked_sub(claim.time_left(now)?));
+    if age.is_some_and(|age| age <= CLAIM_RENEWAL) {
+        return Ok(());
+    }
+    let expires_at = now + CLAIM_TIME.as_micros() as i64;
+    tables.set_claim(relay, Some(Claim { lease: lease.to_owned(), expires_at }))
 }
 
 fn store_outcomes(
@@ -276,10 +347,8 @@ fn copy(
     last: u64,
     now: i64,
 ) -> Result<(), FencedError> {
-    let shard =
-        Shard { topic: relay.topic.to_owned(), consumer: relay.consumer.to_owned(), index: 0, count: 1 };
     let mut records = Vec::new();
-    tables.scan(&shard, after, last, &mut |record| {
+    tables.scan(&shard_of(relay), after, last, &mut |record| {
         records.push(record);
         true
     })?;

@@ -65,6 +65,12 @@ pub trait Tables {
     /// Stores or deletes a subscription.
     fn set_count(&mut self, topic: &str, consumer: &str, count: Option<u32>) -> Result<(), FencedError>;
 
+    /// Returns whether a name was renamed or unsubscribed, and not revived since.
+    fn is_retired(&self, topic: &str, consumer: &str) -> Result<bool, FencedError>;
+
+    /// Stores or deletes that fact.
+    fn set_retired(&mut self, topic: &str, consumer: &str, is_retired: bool) -> Result<(), FencedError>;
+
     /// Returns a row of `progress`.
     fn row(&self, key: &Key) -> Result<Option<Row>, FencedError>;
 
@@ -81,6 +87,12 @@ pub trait Tables {
     ) -> Result<(), FencedError> {
         if self.count(topic, consumer)?.is_some() {
             return Ok(());
+        }
+        if self.is_retired(topic, consumer)? {
+            return Err(FencedError::failed(format!(
+                "{consumer} was renamed or unsubscribed from {topic}, and would apply its records again; deploy the \
+                 program without that name, or free it by `leasehold feed revive`"
+            )));
         }
         let after = match start {
             Start::First => 0,
@@ -137,17 +149,28 @@ pub trait Tables {
             self.set_row(&new, row)?;
         }
         self.unsubscribe(topic, consumer)?;
+        self.revive(topic, to)?;
         self.set_count(topic, to, Some(count))
     }
 
-    /// Deletes a subscription and its rows, and returns whether it has existed.
+    /// Deletes a subscription and its rows, retires its name, and returns whether it has existed.
     fn unsubscribe(&mut self, topic: &str, consumer: &str) -> Result<bool, FencedError> {
         let has_existed = self.count(topic, consumer)?.is_some();
         for key in all_keys(topic, consumer) {
             self.set_row(&key, None)?;
         }
         self.set_count(topic, consumer, None)?;
+        if has_existed {
+            self.set_retired(topic, consumer, true)?;
+        }
         Ok(has_existed)
+    }
+
+    /// Lets a retired name be subscribed again, and returns whether it was retired.
+    fn revive(&mut self, topic: &str, consumer: &str) -> Result<bool, FencedError> {
+        let was_retired = self.is_retired(topic, consumer)?;
+        self.set_retired(topic, consumer, false)?;
+        Ok(was_retired)
     }
 
     /// Takes one step of a trim, and returns how many records it has deleted.
@@ -177,7 +200,7 @@ pub trait Tables {
                 let entries = self.entries(topic, known + 1, MAX_SLOTS)?;
                 slots = Some(entries.iter().map(|entry| entry.hash as u8).collect());
             }
-            looks.push(Look { head, has_more: false, cost: Duration::ZERO, slots });
+            looks.push(Look { head, has_more: false, is_locked: false, cost: Duration::ZERO, slots });
         }
         Ok(looks)
     }
@@ -262,7 +285,10 @@ fn stamp_of(tables: &(impl Tables + ?Sized), topic: &str, number: u64) -> Result
 }
 
 /// An offset counts as 0 if it is missing, or if the topic does not have its record with its stamp.
-fn lowest_offset(tables: &(impl Tables + ?Sized), subscription: &Shard) -> Result<u64, FencedError> {
+pub(in crate::feed) fn lowest_offset(
+    tables: &(impl Tables + ?Sized),
+    subscription: &Shard,
+) -> Result<u64, FencedError> {
     let mut numbers = Vec::new();
     for key in Shard::keys(&subscription.topic, &subscription.consumer, subscription.count) {
         let Some(offset) = tables.row(&key)?.and_then(|row| Offset::parse(row.unpaused_position())) else {

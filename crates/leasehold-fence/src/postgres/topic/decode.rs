@@ -62,6 +62,7 @@ pub(super) fn look(row: &impl TextRow) -> Result<Look, FencedError> {
     Ok(Look {
         head: row.required(0)?,
         has_more: row.is_true(1),
+        is_locked: row.text(1)?.is_none(),
         cost: micros(row, 2)?,
         slots: slots.transpose()?,
     })

@@ -3,7 +3,7 @@
 use crate::postgres::{objects::Objects, progress::unless};
 use leasehold_core::feed::{
     destination::PAUSED,
-    relay::{MAX_COUNTED_ROWS, MAX_ERROR_BYTES, MAX_ROUND_BYTES, PREFIX},
+    relay::{CLAIM_RENEWAL, CLAIM_TIME, MAX_COUNTED_ROWS, MAX_ERROR_BYTES, MAX_ROUND_BYTES, PREFIX},
     topic::{
         MAX_KEY_BYTES, MAX_NAME_BYTES, MAX_READ_BYTES, MAX_READ_NUMBERS, MAX_SHARDS, MAX_VALUE_BYTES, SPLIT,
     },
@@ -25,16 +25,25 @@ const ENTRIES: &str =
   @schema@.topic_read, @schema@.topic_confirm,
   @schema@.topic_shards, @schema@.topic_lags, @schema@.subscribe_relay, @schema@.relay_round,
   @schema@.relay_statuses, @schema@.relay_parked, @schema@.relay_waiting, @schema@.relay_retry, @schema@.relay_skip,
-  @schema@.relay_discard";
+  @schema@.relay_discard, @schema@.relay_rival, @schema@.revive(text, text), @schema@.topic_lock_history,
+  @schema@.topic_is_sequence_behind, @schema@.topic_advance_sequence";
+
+/// Sets a sequence that is behind, which the stamp cannot show. An administrator must run no code of the schema's
+/// owner with rights of their own, so the function is only called if it has its owner's.
+const ADVANCE_SEQUENCE: &str = "IF (SELECT prosecdef FROM pg_catalog.pg_proc \
+    WHERE oid OPERATOR(pg_catalog.=) pg_catalog.to_regprocedure('@schema@.topic_advance_sequence()')) \
+    THEN PERFORM @schema@.topic_advance_sequence(); END IF;";
 
 fn objects() -> Objects {
     let files = [
         include_str!("tables.sql"),
         include_str!("records.sql"),
+        include_str!("sequence.sql"),
         include_str!("subscriptions.sql"),
         include_str!("relays.sql"),
         include_str!("skips.sql"),
         include_str!("retention.sql"),
+        include_str!("rights.sql"),
     ];
     let script = files
         .concat()
@@ -49,17 +58,21 @@ fn objects() -> Objects {
         .replace("@max round bytes@", &MAX_ROUND_BYTES.to_string())
         .replace("@max error@", &MAX_ERROR_BYTES.to_string())
         .replace("@max counted@", &MAX_COUNTED_ROWS.to_string())
+        .replace("@claim seconds@", &CLAIM_TIME.as_secs().to_string())
+        .replace("@renewal seconds@", &CLAIM_RENEWAL.as_secs().to_string())
         .replace("@relay@", PREFIX)
         .replace("@paused@", PAUSED)
         .replace("@split@", SPLIT);
     // A program without topics must start without them, and one with topics names what it lacks.
-    Objects { name: "topics", revision: 1, script, usable: "true" }
+    Objects { name: "topics", revision: 2, script, public_functions: &[], usable: "true" }
 }
 
 /// Returns the statements that install topics, if they are missing or outdated, and the session may. They need the
-/// table `progress`.
+/// table `progress`. They also set the sequence of arrivals, if that is behind.
 pub(crate) fn install_if_allowed(quoted_schema: &str) -> String {
+    let advance = ADVANCE_SEQUENCE.replace("@schema@", quoted_schema);
     objects().start_sql(quoted_schema)
+        + &unless(&advance, "insufficient_privilege OR read_only_sql_transaction")
 }
 
 /// Returns a statement that grants all that programs do with topics, if the schema has them, and this role may.
@@ -71,7 +84,7 @@ pub(crate) fn grant(quoted_schema: &str, quoted_role: &str) -> String {
              GRANT SELECT ON {quoted_schema}.topic_lag, {quoted_schema}.parked TO {quoted_role};\n  \
              GRANT SELECT, INSERT ON {quoted_schema}.progress_skip TO {quoted_role};"
         ),
-        "undefined_function OR undefined_table OR insufficient_privilege",
+        "invalid_schema_name OR undefined_function OR undefined_table OR insufficient_privilege",
     )
 }
 
@@ -79,6 +92,6 @@ pub(crate) fn grant(quoted_schema: &str, quoted_role: &str) -> String {
 mod tests {
     #[test]
     fn a_change_of_the_sql_raises_the_revision() {
-        super::objects().assert_revision_describes_script(&[2_884_193_649]);
+        super::objects().assert_revision_describes_script(&[2_884_193_649, 953_962_592]);
     }
 }

@@ -38,11 +38,17 @@ BEGIN
     AND pg_catalog.octet_length(pg_catalog.convert_to(json_text, 'UTF8')) OPERATOR(pg_catalog.<=) @max value@
     AND (trace IS NULL OR pg_catalog.octet_length(pg_catalog.convert_to(trace, 'UTF8')) OPERATOR(pg_catalog.<=) 1024)) IS NOT TRUE
   THEN
+    IF key IS NULL THEN
+      RAISE invalid_parameter_value USING MESSAGE = pg_catalog.format('a record of the topic %s has the key NULL: pass a '
+        'text, as with coalesce(key, '''')', topic);
+    ELSIF value IS NULL THEN
+      RAISE invalid_parameter_value USING MESSAGE = pg_catalog.format('a record of the topic %s has the value NULL: pass '
+        'JSON, as with coalesce(value, ''null'')', topic);
+    END IF;
     RAISE invalid_parameter_value USING MESSAGE = pg_catalog.format('a record of the topic %s needs a key of at most '
       '@max key@ bytes, and a value of at most @max value@, and may have a trace of 1024; these have %s, %s and %s: '
       'keep large data in a table, and append its key', topic,
-      COALESCE(pg_catalog.octet_length(pg_catalog.convert_to(key, 'UTF8'))::pg_catalog.text, 'NULL'),
-      COALESCE(pg_catalog.octet_length(pg_catalog.convert_to(json_text, 'UTF8'))::pg_catalog.text, 'NULL'),
+      pg_catalog.octet_length(pg_catalog.convert_to(key, 'UTF8')), pg_catalog.octet_length(pg_catalog.convert_to(json_text, 'UTF8')),
       COALESCE(pg_catalog.octet_length(pg_catalog.convert_to(trace, 'UTF8')), 0));
   END IF;
   INSERT INTO @schema@.topic_pending (added_at, id, topic, key, trace, value)
@@ -83,6 +89,9 @@ BEGIN
   IF oldest IS NULL THEN
     RETURN;
   END IF;
+  IF @schema@.topic_is_ahead_of_sequence(t) THEN
+    PERFORM @schema@.topic_advance_sequence();
+  END IF;
   head := @schema@.topic_head(t);
   -- This begins at the start again. An earlier record may have committed since, and then a later one of its key.
   -- It deletes by the primary key, so it also takes a row whose value is updated meanwhile.
@@ -105,7 +114,8 @@ BEGIN
 END$$;
 
 -- Numbers what has committed to each topic, unless another session does, and returns a row for each. The slots are
--- the lowest eight bits of the hashes after the known head, or NULL if there are too many.
+-- the lowest eight bits of the hashes after the known head, or NULL if there are too many. has_more is NULL if another
+-- session has the lock of the numbers.
 CREATE OR REPLACE FUNCTION @schema@.topic_look(topics text[], known_heads bigint[])
 RETURNS TABLE (head bigint, has_more boolean, cost_micros bigint, slots text)
 LANGUAGE plpgsql @entry@
@@ -123,7 +133,7 @@ BEGIN
   FOR i IN 1..cardinality(topics) LOOP
     t := topics[i];
     known := known_heads[i];
-    has_more := false;
+    has_more := NULL;
     cost_micros := 0;
     IF pg_try_advisory_xact_lock(@schema@.topic_lock(t, 'numbers')) THEN
       -- Many backlogs together must not outlast a timeout, or none of them would ever move.

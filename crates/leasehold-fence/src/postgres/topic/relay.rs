@@ -4,7 +4,7 @@
 //! columns are text, so that each client needs only one way to send a [`Query`].
 
 use super::{
-    LIMIT_WAIT, Server, TextRow, change,
+    LIMIT_WAIT, Server, TextRow, ask, change,
     decode::{self, in_micros},
     inspect,
     offsets::MAX_IDLE_MILLIS,
@@ -42,6 +42,10 @@ pub(crate) trait Parameterized: Server {
 /// Writes the methods of `Queues` that need only a [`Parameterized`].
 macro_rules! queues_methods {
     () => {
+        async fn rival(&self, name: &str, who: &str, lease: &str) -> Result<Option<String>, FencedError> {
+            relay::rival(self, name, who, lease).await
+        }
+
         async fn statuses(&self) -> Result<Vec<Status>, FencedError> {
             relay::statuses(self).await
         }
@@ -95,11 +99,16 @@ fn uuid(id: &str) -> Option<&str> {
 }
 
 /// Returns the statement of a round. [`due`] reads its answer.
+///
+/// An argument sets the name of the lease, because only arguments are certain to be evaluated before the call.
 pub(crate) fn round(quoted_schema: &str, round: Round<'_>) -> Query {
-    let Round { topic, consumer, outcomes, after, last, probes, running, places, retry_places } = round;
+    let Round { topic, consumer, lease, outcomes, after, last, probes, running, places, retry_places } =
+        round;
     let sql = format!(
         "SELECT number::pg_catalog.text, id::pg_catalog.text, key, value, {}, trace, failures::pg_catalog.text, \
-         is_full::pg_catalog.text FROM {quoted_schema}.relay_round({}, {}, $1::pg_catalog.text[], \
+         is_full::pg_catalog.text FROM {quoted_schema}.relay_round(\
+         CASE WHEN pg_catalog.set_config('leasehold.relay_lease', $8, true) IS NOT NULL THEN {} END, {}, \
+         $1::pg_catalog.text[], \
          $2::pg_catalog.int8[], $3::pg_catalog.uuid[], $4::pg_catalog.text[], $5::pg_catalog.int4[], \
          $6::pg_catalog.float8[], {after}, {last}, {}, $7::pg_catalog.text[], {}, {})",
         in_micros("added_at"),
@@ -120,6 +129,7 @@ pub(crate) fn round(quoted_schema: &str, round: Round<'_>) -> Query {
         of_failures(|failure| i32::try_from(failure.count).unwrap_or(i32::MAX).to_string()),
         of_failures(|failure| failure.retry_in.as_secs_f64().to_string()),
         array(running.iter().map(Some)),
+        lease.to_owned(),
     ];
     Query { sql, parameters: parameters.map(Some).into() }
 }
@@ -141,6 +151,17 @@ fn delivery(row: &impl TextRow) -> Result<Delivery, FencedError> {
         trace: decode_trace(row.text(5)?),
         failures: row.required(6)?,
     })
+}
+
+pub(crate) async fn rival(
+    server: &impl Server,
+    topic: &str,
+    consumer: &str,
+    lease: &str,
+) -> Result<Option<String>, FencedError> {
+    let call =
+        format!("{}.relay_rival({}, {}, {})", server.schema(), text(topic), text(consumer), text(lease));
+    ask(server, &[], call).await?.first().map_or(Ok(None), |row| row.optional(0))
 }
 
 pub(crate) async fn statuses(server: &impl Server) -> Result<Vec<Status>, FencedError> {

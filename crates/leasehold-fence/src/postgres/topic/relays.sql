@@ -34,7 +34,8 @@ BEGIN
   ON CONFLICT (consumer, source) DO UPDATE SET position = p.position;
 END$$;
 
--- Removes a relay's queue. Unless it may discard the rows that wait, it fails if there are any.
+-- Removes a relay's queue. Unless it may discard the records that wait, it fails if there are any. One statement looks
+-- for them in all three tables, because a look may move them meanwhile.
 CREATE OR REPLACE FUNCTION @schema@.relay_drop(t text, who text, may_discard boolean) RETURNS void
 LANGUAGE plpgsql
 AS $$
@@ -43,9 +44,13 @@ DECLARE
 BEGIN
   PERFORM @schema@.relay_lock(t, who);
   DELETE FROM @schema@.relay_queue r WHERE r.topic = t AND r.consumer = who RETURNING r.queue INTO q;
+  DELETE FROM @schema@.relay_claim c WHERE c.queue = q;
   IF may_discard THEN
     DELETE FROM @schema@.relay_delivery d WHERE d.queue = q;
-  ELSIF EXISTS (SELECT FROM @schema@.relay_delivery d WHERE d.queue = q) THEN
+  ELSIF EXISTS (SELECT FROM @schema@.relay_delivery d WHERE d.queue = q)
+    OR q IS NOT NULL AND @schema@.topic_shards(t, who) IS NOT NULL
+      AND (@schema@.topic_passed(t, who, 1) < @schema@.topic_head(t) OR EXISTS (SELECT FROM @schema@.topic_pending p WHERE p.topic = t))
+  THEN
     RAISE dependent_objects_still_exist USING MESSAGE = format('records of the topic %s wait for the relay %s: let it '
       'deliver them, or drop them with discard, which is relay_discard in SQL', t, substr(who, length('@relay@') + 1));
   END IF;
@@ -130,8 +135,20 @@ BEGIN
     ORDER BY o.due, o.number LIMIT max_keys));
 END$$;
 
+-- Returns another lease under which the relay has calls under way, or NULL. A claim that is too far ahead is from before
+-- a step of the clock.
+CREATE OR REPLACE FUNCTION @schema@.relay_rival(of_topic text, of_consumer text, own_lease text) RETURNS text
+LANGUAGE plpgsql STABLE @entry@
+AS $$
+BEGIN
+  RETURN (SELECT c.lease FROM @schema@.relay_claim c
+    WHERE c.queue = (SELECT r.queue FROM @schema@.relay_queue r WHERE r.topic = of_topic COLLATE "C" AND r.consumer = of_consumer COLLATE "C")
+      AND c.lease <> own_lease COLLATE "C" AND c.expires_at - clock_timestamp() BETWEEN interval '0' AND 2 * interval '@claim seconds@ s');
+END$$;
+
 -- Stores outcomes, of which one without an error is a success. Then it copies records, and returns the rows to call,
--- retries first. The caller has locked the offset, and has moved it to the last number.
+-- retries first. The caller has locked the offset, and has moved it to the last number. It names its lease in the local
+-- setting leasehold.relay_lease. All callers without that setting count as one lease, whose name is empty.
 CREATE OR REPLACE FUNCTION @schema@.relay_round(of_topic text, of_consumer text, keys text[], numbers bigint[], ids uuid[],
   errors text[], counts integer[], wait_seconds double precision[], after bigint, last bigint, probes bigint, running text[],
   places bigint, retry_places bigint)
@@ -142,6 +159,9 @@ DECLARE
   t CONSTANT text COLLATE "C" := of_topic;
   who CONSTANT text COLLATE "C" := of_consumer;
   moment CONSTANT timestamptz := clock_timestamp();
+  own_lease CONSTANT text COLLATE "C" := coalesce(current_setting('leasehold.relay_lease', true), '');
+  claim_time CONSTANT interval := '@claim seconds@ s';
+  claim @schema@.relay_claim;
   k text COLLATE "C";
   q uuid;
   since timestamptz;
@@ -150,11 +170,17 @@ BEGIN
   SELECT r.queue, r.failing_since INTO q, since FROM @schema@.relay_queue r WHERE r.topic = t AND r.consumer = who;
   IF q IS NULL AND last > after THEN
     -- Only a change by hand leaves a subscription without its queue. The offset must not pass records that nobody has.
-    RAISE no_data_found USING MESSAGE = format('%s of the topic %s has no row in @schema@.relay_queue: unsubscribe it, '
-      'and call subscribe_relay after the number %s, or an earlier one', who, t, after);
+    RAISE no_data_found USING MESSAGE = format('%s of the topic %s has no row in @schema@.relay_queue: unsubscribe and '
+      'revive it, and call subscribe_relay after the number %s, or an earlier one', who, t, after);
   ELSIF q IS NULL THEN
     -- The worker has outlived its subscription, and its offset shows that.
     RETURN;
+  END IF;
+  -- Even a round that only copies must fail, or it would move the offset, and so make the rival's rounds fail.
+  SELECT * INTO claim FROM @schema@.relay_claim c WHERE c.queue = q;
+  IF claim.lease <> own_lease AND @schema@.relay_rival(t, who, own_lease) IS NOT NULL THEN
+    RAISE object_in_use USING MESSAGE = format('%s of the topic %s has calls under way under the lease "%s"; run a relay '
+      'under only one lease', who, t, claim.lease);
   END IF;
 
   FOR i IN 1..cardinality(keys) LOOP
@@ -180,6 +206,7 @@ BEGIN
   END IF;
 
   -- A first attempt is due even if the clock has stepped back.
+  <<calls>>
   FOR has_failed IN REVERSE 1..0 LOOP
     FOR number, id, key, value, added_at, trace, failures IN
       SELECT d.number, d.id, d.key, d.value, d.added_at, d.trace, d.failures FROM @schema@.relay_delivery d
@@ -191,11 +218,19 @@ BEGIN
       bytes := bytes + octet_length(value);
       is_full := bytes >= @max round bytes@;
       RETURN NEXT;
-      IF is_full THEN
-        RETURN;
-      END IF;
+      EXIT calls WHEN is_full;
     END LOOP;
   END LOOP;
+
+  -- is_full is NULL unless a row was returned.
+  IF is_full IS NULL AND cardinality(running) = 0 THEN
+    IF claim.expires_at IS NOT NULL THEN
+      UPDATE @schema@.relay_claim c SET expires_at = NULL WHERE c.queue = q;
+    END IF;
+  ELSIF (claim.lease = own_lease AND claim.expires_at - moment BETWEEN claim_time - interval '@renewal seconds@ s' AND claim_time) IS NOT TRUE THEN
+    INSERT INTO @schema@.relay_claim (queue, expires_at, lease) VALUES (q, moment + claim_time, own_lease)
+    ON CONFLICT (queue) DO UPDATE SET (expires_at, lease) = (excluded.expires_at, excluded.lease);
+  END IF;
 END$$;
 
 -- Returns how each relay is doing. Rows beyond a rewound offset cannot be tried, so they do not count as due.

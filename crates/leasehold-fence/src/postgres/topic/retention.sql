@@ -11,6 +11,18 @@ BEGIN
     FROM unnest(@schema@.topic_sources(t, shards)) name);
 END$$;
 
+-- Keeps trims out until the transaction ends, so that it can check the history, and rewind an offset. Call it first.
+CREATE OR REPLACE FUNCTION @schema@.topic_lock_history(topic text) RETURNS void
+LANGUAGE plpgsql @entry@
+AS $$
+DECLARE
+  t CONSTANT text COLLATE "C" := topic;
+BEGIN
+  PERFORM pg_advisory_xact_lock(@schema@.topic_lock(t, 'subscriptions'));
+  -- A trim with an older snapshot would not see the rewind, but it notices this. So does a caller that has missed a trim.
+  UPDATE @schema@.topic_subscription s SET shards = s.shards WHERE s.topic = t;
+END$$;
+
 -- Deletes the oldest records that are older than the age and before the lowest offset, and returns how many. A topic
 -- without subscriptions keeps all. With a limit of records, it also ends after 64 MiB.
 CREATE OR REPLACE FUNCTION @schema@.trim(topic text, age interval, max_records bigint DEFAULT NULL) RETURNS bigint

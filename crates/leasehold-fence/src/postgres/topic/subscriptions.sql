@@ -57,6 +57,13 @@ BEGIN
   IF NOT FOUND THEN
     RETURN;
   END IF;
+  -- A query would miss a name that was retired since the snapshot. This insert then fails with 40001.
+  INSERT INTO @schema@.topic_retired (topic, consumer) VALUES (t, who) ON CONFLICT DO NOTHING;
+  IF NOT FOUND THEN
+    RAISE duplicate_object USING MESSAGE = format('%s was renamed or unsubscribed from %s, and would apply '
+      'its records again; deploy the program without that name, or free it by `leasehold feed revive`', who, t);
+  END IF;
+  DELETE FROM @schema@.topic_retired r WHERE r.topic = t AND r.consumer = who;
   -- A trim with an older snapshot does not see the new row, but it notices this.
   UPDATE @schema@.topic_subscription s SET shards = s.shards WHERE s.topic = t;
   IF starts_with(who, '@relay@') THEN
@@ -83,7 +90,8 @@ BEGIN
 END$$;
 
 -- Subscribes a consumer, which begins after this number: 0 is before the first record, and NULL after all that have
--- committed. It does nothing if the subscription exists. With NULL, the topic waits until the transaction ends.
+-- committed. It does nothing if the subscription exists, and fails for a retired name. With NULL, the topic waits until
+-- the transaction ends.
 CREATE OR REPLACE FUNCTION @schema@.subscribe(topic text, consumer text, shards integer, after bigint) RETURNS void
 LANGUAGE plpgsql @entry@
 AS $$
@@ -138,8 +146,8 @@ BEGIN
   PERFORM @schema@.topic_store_positions(t, who, shards, positions);
 END$$;
 
--- Removes a subscription and its offsets, also those from before a split, and returns whether there was one. It
--- fails for a relay while rows wait.
+-- Removes a subscription and its offsets, also those from before a split, retires its name, and returns whether there
+-- was one. It fails for a relay while records wait.
 CREATE OR REPLACE FUNCTION @schema@.unsubscribe(topic text, consumer text) RETURNS boolean
 LANGUAGE plpgsql @entry@
 AS $$
@@ -156,10 +164,25 @@ BEGIN
   -- The name of another topic may begin with this one's, and a colon.
   DELETE FROM @schema@.progress p
     WHERE p.consumer = who AND starts_with(p.source, prefix) AND substr(p.source, length(prefix) + 1) ~ '^[0-9]+/[0-9]+$';
+  INSERT INTO @schema@.topic_retired (topic, consumer) SELECT t, who WHERE former IS NOT NULL ON CONFLICT DO NOTHING;
   RETURN former IS NOT NULL;
 END$$;
 
--- Moves a subscription and its offsets to another name, and with a relay its queue. A repetition does nothing.
+-- Lets a retired name be subscribed again, and returns whether it was retired.
+CREATE OR REPLACE FUNCTION @schema@.revive(topic text, consumer text) RETURNS boolean
+LANGUAGE plpgsql @entry@
+AS $$
+DECLARE
+  t CONSTANT text COLLATE "C" := topic;
+  who CONSTANT text COLLATE "C" := consumer;
+BEGIN
+  PERFORM @schema@.topic_lock_subscription(t, who);
+  DELETE FROM @schema@.topic_retired r WHERE r.topic = t AND r.consumer = who;
+  RETURN FOUND;
+END$$;
+
+-- Moves a subscription and its offsets to another name, and with a relay its queue. That name may be retired. A
+-- repetition does nothing.
 CREATE OR REPLACE FUNCTION @schema@.rename(topic text, consumer text, new_name text) RETURNS void
 LANGUAGE plpgsql @entry@
 AS $$
@@ -186,7 +209,7 @@ BEGIN
     UPDATE @schema@.relay_queue r SET consumer = heir WHERE r.topic = t AND r.consumer = who;
   END IF;
   PERFORM @schema@.topic_store_positions(t, heir, count, @schema@.topic_lock_positions(t, who, count));
-  PERFORM @schema@.unsubscribe(t, who);
+  PERFORM @schema@.unsubscribe(t, who), @schema@.revive(t, heir);
   INSERT INTO @schema@.topic_subscription (topic, consumer, shards) VALUES (t, heir, count);
 END$$;
 

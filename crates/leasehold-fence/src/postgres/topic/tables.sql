@@ -41,6 +41,14 @@ CREATE TABLE IF NOT EXISTS @schema@.topic_subscription (
   PRIMARY KEY (topic, consumer)
 );
 
+-- The names that were renamed or unsubscribed. Programs subscribe at each start, so after a crash or a rollback, an old
+-- replica would otherwise apply all records again.
+CREATE TABLE IF NOT EXISTS @schema@.topic_retired (
+  topic    text COLLATE "C" NOT NULL,
+  consumer text COLLATE "C" NOT NULL,
+  PRIMARY KEY (topic, consumer)
+);
+
 -- A relay is a subscription with one shard, and this row. Its rows name it by its queue, so that a rename moves none.
 -- It is failing since the first failure after its last success.
 CREATE TABLE IF NOT EXISTS @schema@.relay_queue (
@@ -49,6 +57,13 @@ CREATE TABLE IF NOT EXISTS @schema@.relay_queue (
   topic         text COLLATE "C" NOT NULL,
   consumer      text COLLATE "C" NOT NULL,
   PRIMARY KEY (topic, consumer)
+);
+
+-- The lease under which a relay has calls under way. The claim is void after its time, which is NULL without calls.
+CREATE TABLE IF NOT EXISTS @schema@.relay_claim (
+  queue      uuid PRIMARY KEY,
+  expires_at timestamp with time zone,
+  lease      text COLLATE "C" NOT NULL
 );
 
 -- Copies of the records that a relay has yet to deliver. Each round passes the index entries of delivered rows, so
@@ -73,6 +88,16 @@ IF to_regclass('@schema@.relay_delivery_due') IS NULL THEN
   CREATE INDEX relay_delivery_due ON @schema@.relay_delivery (queue, least(failures, 1), due, number) WHERE due IS NOT NULL;
 END IF;
 
-REVOKE ALL ON TABLE @schema@.topic_pending, @schema@.topic_record, @schema@.topic_subscription, @schema@.relay_queue,
-  @schema@.relay_delivery FROM PUBLIC;
+-- The table of large values does not inherit this setting, and vacuum would lock the main table to shorten it.
+FOR command IN
+  SELECT format('ALTER TABLE %s SET (toast.vacuum_truncate = off)', c.oid::regclass)
+  FROM pg_class c JOIN pg_class toast ON toast.oid = c.reltoastrelid
+  WHERE c.relnamespace = schema_id AND c.relname IN ('topic_pending', 'relay_delivery')
+    AND ('vacuum_truncate=off' = ANY (toast.reloptions)) IS NOT TRUE
+LOOP
+  EXECUTE command;
+END LOOP;
+
+REVOKE ALL ON TABLE @schema@.topic_pending, @schema@.topic_record, @schema@.topic_subscription, @schema@.topic_retired,
+  @schema@.relay_queue, @schema@.relay_claim, @schema@.relay_delivery FROM PUBLIC;
 

@@ -5,7 +5,7 @@ use crate::sqlite::marks::map_sqlite_error;
 use leasehold_core::{
     FencedError,
     feed::{
-        relay::{First, MAX_COUNTED_ROWS, Name, QueueTables, Search},
+        relay::{Claim, First, MAX_COUNTED_ROWS, Name, QueueTables, Search},
         topic::{StoredRecord, encode_trace},
     },
 };
@@ -125,6 +125,22 @@ impl QueueTables for File<'_> {
         };
         let sql = "REPLACE INTO main.leasehold_failing_relay (topic, consumer, since) VALUES (?1, ?2, ?3)";
         self.execute(sql, params![relay.topic, relay.consumer, since])
+    }
+
+    fn claim(&self, relay: Name<'_>) -> Result<Option<Claim>, FencedError> {
+        let sql =
+            "SELECT lease, expires_at FROM main.leasehold_relay_claim WHERE topic = ?1 AND consumer = ?2";
+        let decode = |row: &rusqlite::Row<'_>| Ok(Claim { lease: row.get(0)?, expires_at: row.get(1)? });
+        Ok(self.query(sql, [relay.topic, relay.consumer], decode)?.pop())
+    }
+
+    fn set_claim(&mut self, relay: Name<'_>, claim: Option<Claim>) -> Result<(), FencedError> {
+        let Some(Claim { lease, expires_at }) = claim else {
+            let sql = "DELETE FROM main.leasehold_relay_claim WHERE topic = ?1 AND consumer = ?2";
+            return self.execute(sql, [relay.topic, relay.consumer]);
+        };
+        let sql = "REPLACE INTO main.leasehold_relay_claim (topic, consumer, lease, expires_at) VALUES (?1, ?2, ?3, ?4)";
+        self.execute(sql, params![relay.topic, relay.consumer, lease, expires_at])
     }
 }
 

@@ -21,7 +21,7 @@ macro_rules! now {
 }
 
 const APPEND: &str = concat!(
-    "INSERT INTO main.leasehold_record (topic, number, stamp, hash, id, key, trace, value) \
+    "INSERT INTO main.leasehold_append (topic, number, stamp, hash, id, key, trace, value) \
      VALUES (?1, (SELECT coalesce(max(number), 0) + 1 FROM main.leasehold_record WHERE topic = ?1), ",
     now!(),
     ", ?2, ?3, ?4, ?5, ?6)"
@@ -166,6 +166,20 @@ impl Tables for File<'_> {
         };
         let sql = "REPLACE INTO main.leasehold_subscription (topic, consumer, shards) VALUES (?1, ?2, ?3)";
         self.execute(sql, params![topic, consumer, count])
+    }
+
+    fn is_retired(&self, topic: &str, consumer: &str) -> Result<bool, FencedError> {
+        let sql = "SELECT 1 FROM main.leasehold_retired WHERE topic = ?1 AND consumer = ?2";
+        Ok(!self.query(sql, [topic, consumer], |_| Ok(()))?.is_empty())
+    }
+
+    fn set_retired(&mut self, topic: &str, consumer: &str, is_retired: bool) -> Result<(), FencedError> {
+        let sql = if is_retired {
+            "REPLACE INTO main.leasehold_retired (topic, consumer) VALUES (?1, ?2)"
+        } else {
+            "DELETE FROM main.leasehold_retired WHERE topic = ?1 AND consumer = ?2"
+        };
+        self.execute(sql, [topic, consumer])
     }
 
     fn row(&self, key: &Key) -> Result<Option<Row>, FencedError> {

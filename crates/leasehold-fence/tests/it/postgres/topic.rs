@@ -21,4 +21,5 @@ mod plans;
 mod producers;
 mod relay;
 mod replica;
+mod restores;
 mod stage;

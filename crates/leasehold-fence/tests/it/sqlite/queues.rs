@@ -25,6 +25,7 @@ const HOUR: Duration = Duration::from_hours(1);
 const ROUND: Round<'_> = Round {
     topic: "orders",
     consumer: HOOKS,
+    lease: "hooks",
     outcomes: &[],
     after: 0,
     last: 0,
@@ -209,6 +210,27 @@ async fn a_repeated_failure_does_not_undo_a_retry() {
 }
 
 #[tokio::test]
+async fn one_lease_at_a_time_has_calls_under_way() {
+    let leader = Leader::new("ab").await;
+    let rival = async |lease| leader.app.database.rival("orders", HOOKS, lease).await.unwrap();
+    // The file has no table of claims, like one of the last release.
+    leader.app.execute("DROP TABLE leasehold_relay_claim").await;
+    let a1 = leader.round(Round { last: 1, ..ROUND }).await.deliveries.remove(0);
+    assert_eq!((rival("other").await, rival("hooks").await), (Some("hooks".into()), None));
+    let mut tx = leader.opened.begin().await.unwrap();
+    let other = Round { lease: "other", after: 1, last: 2, ..ROUND };
+    assert_refused(leader.app.database.round(&mut tx, other).await, "only one lease");
+    drop(tx);
+
+    leader.round(at(1, &[success(&a1)])).await;
+    assert_eq!(names(&leader.round(other).await), "b2");
+    assert_eq!(rival("hooks").await.as_deref(), Some("other"));
+    // The clock has stepped back.
+    leader.app.execute("UPDATE leasehold_relay_claim SET expires_at = expires_at + 3600000000").await;
+    assert_eq!(names(&leader.round(at(2, &[])).await), "b2");
+}
+
+#[tokio::test]
 async fn no_change_of_a_subscription_strands_its_queues() {
     let leader = Leader::new("aa").await;
     let database = &leader.app.database;
@@ -235,6 +257,9 @@ async fn no_change_of_a_subscription_strands_its_queues() {
     leader.app.execute("DELETE FROM leasehold_subscription WHERE consumer = 'relay:new'").await;
     assert_refused(database.rename("orders", "relay:taken", "relay:new").await, "still wait");
     assert!(!database.discard("orders", "relay:new").await.unwrap());
+    // This relay has copied nothing yet.
+    assert_refused(database.unsubscribe("orders", "relay:taken").await, "still wait");
+    leader.round(Round { consumer: "relay:taken", ..at(2, &[]) }).await;
     assert!(database.unsubscribe("orders", "relay:taken").await.unwrap());
     let rows = "SELECT format('%d', count(*)) FROM (SELECT 1 FROM leasehold_delivery \
                 UNION ALL SELECT 1 FROM leasehold_failing_relay UNION ALL SELECT 1 FROM leasehold_progress)";

@@ -175,6 +175,52 @@ async fn a_service_a_later_projection_and_an_election_get_what_has_committed() {
 }
 
 #[tokio::test]
+async fn an_append_keeps_the_id_of_the_producers_last_row() {
+    let app = App::new().await;
+    let producer = app.connect();
+    // The first append also creates the tables.
+    for id in [501, 502] {
+        producer.execute("INSERT INTO copy (rowid) VALUES (?1)", [id]).unwrap();
+        app.orders.append_blocking(&producer, "ann", &1).unwrap();
+        assert_eq!(producer.last_insert_rowid(), id);
+    }
+    assert_eq!(app.orders.lags().await.unwrap()[0].records, 2);
+}
+
+#[tokio::test]
+async fn an_append_refuses_a_connection_to_another_file() {
+    let app = App::new().await;
+    let other = App::new().await;
+    other.orders.send("ann", &1).await.unwrap();
+    for connection in [other.connect(), Connection::open_in_memory().unwrap()] {
+        let error = app.orders.append(&connection, "ann", &2).await.unwrap_err();
+        assert!(!error.is_unknown() && error.to_string().contains("the topic's file"), "{error}");
+    }
+    assert_eq!(other.orders.lags().await.unwrap()[0].records, 1);
+
+    let same_file = Connection::open(app.folder.path().join("./app.db")).unwrap();
+    app.orders.append(&same_file, "ann", &3).await.unwrap();
+}
+
+#[tokio::test]
+async fn a_replica_that_restarts_after_a_rename_applies_nothing_again() {
+    let app = App::new().await;
+    app.orders.subscribe("copy", 1, Start::First).await.unwrap();
+    app.orders.rename("copy", "sums").await.unwrap();
+    let error = app.orders.subscribe("copy", 1, Start::First).await.unwrap_err();
+    assert!(error.to_string().contains("`leasehold feed revive`"), "I36: {error}");
+    let of_last_release = "REPLACE INTO leasehold_subscription VALUES ('orders', 'copy', 1)";
+    let error = app.connect().execute_batch(of_last_release).unwrap_err();
+    assert!(error.to_string().contains("`leasehold feed revive`"), "I36: {error}");
+
+    app.orders.rename("sums", "copy").await.unwrap();
+    app.orders.split("copy", 2).await.unwrap();
+    app.orders.subscribe("sums", 1, Start::First).await.unwrap_err();
+    assert!(app.orders.revive("sums").await.unwrap() && !app.orders.revive("sums").await.unwrap());
+    app.orders.subscribe("sums", 1, Start::First).await.unwrap();
+}
+
+#[tokio::test]
 async fn reads_create_no_table_and_take_no_write_lock() {
     let app = App::new().await;
     let error = app.orders.subscription("copy").await.unwrap_err();

@@ -78,6 +78,14 @@ impl<D: Queues, S: Source> Copier<D, S> {
         self.runner.partition.has_doubt()
     }
 
+    /// Another lease does the work. So the wait is no stall, and the row must be loaded before the next round.
+    pub(crate) fn stand_by(&mut self) -> Result<(), BoxError> {
+        let partition = &mut self.runner.partition;
+        partition.on_idle();
+        partition.machine.take_pause();
+        partition.on_step(Ok(()))
+    }
+
     /// Completes when [`read`](Self::read) has something to do. Cancel safe.
     pub(crate) async fn due(&mut self) {
         if let Some(pause) = &mut self.pause {

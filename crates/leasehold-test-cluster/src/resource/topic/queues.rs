@@ -1,7 +1,7 @@
 //! The queues of one relay, as a table with an index.
 
 use leasehold::store::feed::{
-    relay::{First, Search},
+    relay::{Claim, First, Search},
     topic::StoredRecord,
 };
 use std::{collections::BTreeMap, ops::RangeInclusive, sync::Arc};
@@ -21,6 +21,7 @@ pub(super) struct KeyQueues {
     /// The keys, by whether they are parked, when they are due, and their first number.
     index: BTreeMap<(bool, i64, u64), String>,
     pub(super) failing_since: Option<i64>,
+    pub(super) claim: Option<Claim>,
     /// What a rollback restores. `None` outside of a transaction.
     journal: Option<Journal>,
 }
@@ -29,6 +30,7 @@ pub(super) struct KeyQueues {
 struct Journal {
     rows: Vec<(String, u64, Option<Queued>)>,
     failing_since: Option<i64>,
+    claim: Option<Claim>,
 }
 
 impl Queued {
@@ -89,14 +91,16 @@ impl KeyQueues {
     }
 
     pub(super) fn begin(&mut self) {
-        self.journal = Some(Journal { rows: Vec::new(), failing_since: self.failing_since });
+        self.journal =
+            Some(Journal { rows: Vec::new(), failing_since: self.failing_since, claim: self.claim.clone() });
     }
 
     pub(super) fn roll_back(&mut self) {
-        let Some(Journal { rows, failing_since }) = self.journal.take() else { return };
+        let Some(Journal { rows, failing_since, claim }) = self.journal.take() else { return };
         for (key, number, row) in rows.into_iter().rev() {
             self.set(&key, number, row);
         }
         self.failing_since = failing_since;
+        self.claim = claim;
     }
 }

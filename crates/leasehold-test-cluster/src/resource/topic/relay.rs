@@ -11,7 +11,9 @@ use crate::resource::{TestResource, TestTransaction};
 use leasehold::{
     FencedError,
     store::feed::{
-        relay::{Due, First, MAX_COUNTED_ROWS, Name, Parked, QueueTables, Queues, Round, Search, Status},
+        relay::{
+            Claim, Due, First, MAX_COUNTED_ROWS, Name, Parked, QueueTables, Queues, Round, Search, Status,
+        },
         topic::StoredRecord,
     },
 };
@@ -113,12 +115,21 @@ impl QueueTables for View<'_> {
         self.queues_mut(relay).failing_since = since;
         Ok(())
     }
+
+    fn claim(&self, relay: Name<'_>) -> Result<Option<Claim>, FencedError> {
+        Ok(self.queues(relay).and_then(|queues| queues.claim.clone()))
+    }
+
+    fn set_claim(&mut self, relay: Name<'_>, claim: Option<Claim>) -> Result<(), FencedError> {
+        self.queues_mut(relay).claim = claim;
+        Ok(())
+    }
 }
 
 impl<T: Send + 'static> Queues for TestResource<T> {
     async fn round(&self, tx: &mut TestTransaction<T>, round: Round<'_>) -> Result<Due, FencedError> {
         let Round { after, last, probes, places, retry_places, .. } = round;
-        let [topic, consumer] = [round.topic, round.consumer].map(str::to_owned);
+        let [topic, consumer, lease] = [round.topic, round.consumer, round.lease].map(str::to_owned);
         let outcomes = round.outcomes.to_vec();
         let running = round.running.to_vec();
         let run = Arc::new(move |view: &mut View<'_>, is_commit: bool| {
@@ -129,6 +140,7 @@ impl<T: Send + 'static> Queues for TestResource<T> {
             let due = view.round(Round {
                 topic: &topic,
                 consumer: &consumer,
+                lease: &lease,
                 outcomes: &outcomes,
                 after,
                 last,
@@ -144,6 +156,11 @@ impl<T: Send + 'static> Queues for TestResource<T> {
         let due = self.read_topics(move |view| run(view, false)).await?;
         tx.topic_writes.push(Box::new(move |view| at_commit(view, true).map(drop)));
         Ok(due)
+    }
+
+    async fn rival(&self, topic: &str, consumer: &str, lease: &str) -> Result<Option<String>, FencedError> {
+        let [topic, consumer, lease] = [topic, consumer, lease].map(str::to_owned);
+        self.read_topics(move |view| view.rival(Name { topic: &topic, consumer: &consumer }, &lease)).await
     }
 
     async fn statuses(&self) -> Result<Vec<Status>, FencedError> {

@@ -67,6 +67,8 @@ fn an_unsubscribe_during_a_call_is_refused_and_a_discard_stalls_the_leader() {
         assert_eq!(dispatcher.orders.relay("hooks").await.unwrap_err().kind(), TopicErrorKind::NotSubscribed);
         assert_eq!(dispatcher.receivers().terms.len(), 1);
 
+        dispatcher.orders.subscribe_relay("hooks", Start::First).await.unwrap_err();
+        assert!(dispatcher.orders.revive(CONSUMER).await?);
         dispatcher.orders.subscribe_relay("hooks", Start::First).await?;
         dispatcher.until_delivered(SETTLE).await;
         sleep(SETTLE).await;
@@ -91,6 +93,50 @@ fn a_rename_during_a_call_moves_the_queues_and_the_old_leader_still_stops_cleanl
         renamed.relay = dispatcher.orders.relay("mail").await?;
         renamed.add_replicas(cluster, 1, "mail").await;
         dispatcher.until_delivered(SETTLE).await;
+        assert_eq!(dispatcher.ids("c0"), [&ids[..1], &ids[..]].concat());
+        Ok(())
+    });
+}
+
+#[test]
+fn a_relay_under_three_elections_makes_each_call_once_and_no_leader_fails() {
+    run(seeds(2), async |cluster| {
+        let dispatcher = Dispatcher::start(cluster, 1, |relay| relay).await;
+        let first = dispatcher.leader();
+        dispatcher.add_replicas(cluster, 1, "renamed").await;
+        dispatcher.add_replicas(cluster, 1, "renamed again").await;
+        dispatcher.receivers().takes = SECOND;
+        // The calls go on for longer than a claim lasts, and than ten rounds take to fail.
+        for second in 0..90 {
+            dispatcher.send_to_each(3, 1).await;
+            sleep(SECOND).await;
+            if second == 60 {
+                assert_eq!(dispatcher.receivers().ends, [""; 0]);
+                cluster.stop(&first).await;
+            }
+        }
+        dispatcher.until_delivered(10 * SETTLE).await;
+        assert_eq!((dispatcher.calls("").len(), dispatcher.repetitions()), (270, 0), "I37");
+        assert_eq!((dispatcher.stall().as_str(), dispatcher.receivers().terms.len()), ("", 3));
+        Ok(())
+    });
+}
+
+#[test]
+fn another_election_takes_a_relay_over_when_the_claim_of_a_crashed_leader_ends() {
+    run(seeds(1), async |cluster| {
+        let dispatcher = Dispatcher::start(cluster, 1, |relay| relay.timeout(600 * SECOND)).await;
+        let first = dispatcher.leader();
+        dispatcher.answer("c0", Answer::Hang);
+        let ids = dispatcher.send("c0", 2).await;
+        dispatcher.until_calling("c0").await;
+        dispatcher.add_replicas(cluster, 1, "renamed").await;
+        sleep(120 * SECOND).await;
+        assert_eq!(dispatcher.ids("c0"), ids[..1], "I37");
+
+        cluster.crash(&first).await;
+        dispatcher.release("c0");
+        dispatcher.until_delivered(35 * SECOND).await;
         assert_eq!(dispatcher.ids("c0"), [&ids[..1], &ids[..]].concat());
         Ok(())
     });

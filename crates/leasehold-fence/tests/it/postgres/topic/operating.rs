@@ -3,6 +3,7 @@
 use super::stage::{APPLIED, Stage, url};
 use crate::postgres::support::{Adapter, client, server};
 use leasehold::topic::{Start, Topics};
+use leasehold_core::feed::topic::Log;
 use leasehold_testkit::{run_cases, steps::eventually};
 use std::time::Duration;
 use tokio_postgres::error::SqlState;
@@ -22,6 +23,8 @@ async fn no_operation_skips_or_repeats_a_record(adapter: Adapter) {
         a_split_stops_the_old_workers_and_a_former_release_reads_the_new_count(stage().await),
         a_renamed_consumer_goes_on_and_its_old_name_commits_nothing(stage().await),
         deleted_offsets_stall_and_are_not_created_again(stage().await),
+        a_retired_name_is_not_subscribed_until_it_is_revived(stage().await),
+        a_look_tells_that_an_open_subscription_holds_its_topic_up(stage().await),
     );
 }
 
@@ -35,6 +38,8 @@ async fn the_functions_keep_their_rules_beside_each_other() {
         a_trim_keeps_the_history_of_a_subscriber_that_it_has_waited_for(stage().await),
         an_old_snapshot_neither_trims_nor_numbers(stage().await),
         an_old_snapshot_gives_no_trimmed_number_again(stage().await),
+        an_old_snapshot_subscribes_no_retired_name(stage().await),
+        an_old_snapshot_trims_nothing_that_a_rewind_needs(stage().await),
         a_record_that_is_corrected_during_its_numbering_keeps_its_place(stage().await),
         a_split_takes_the_offset_of_an_open_batch(stage().await),
         the_view_shows_each_lag_and_a_topic_that_nobody_reads(stage().await),
@@ -151,9 +156,76 @@ async fn deleted_offsets_stall_and_are_not_created_again(stage: Stage<'_>) {
 
     drop(running);
     assert_eq!(stage.operate("SELECT leasehold.unsubscribe('orders', 'copy')").await, "t");
-    stage.operate("SELECT leasehold.subscribe('orders', 'copy', 1, 0)").await;
+    stage
+        .operate("SELECT leasehold.revive('orders', 'copy'), leasehold.subscribe('orders', 'copy', 1, 0)")
+        .await;
     let _running = stage.replica().start("copy").await;
     stage.assert_applied("copy").await;
+}
+
+async fn a_retired_name_is_not_subscribed_until_it_is_revived(stage: Stage<'_>) {
+    with_client!(&stage.replica().db, db => {
+        let orders = db.topic::<u32>("orders");
+        let assert_retired = async |name| {
+            let error = orders.subscribe(name, 1, Start::First).await.unwrap_err();
+            assert!(!error.is_unknown() && error.to_string().contains("`leasehold feed revive`"), "I36: {error}");
+            orders.subscription(name).await.unwrap_err();
+        };
+        orders.subscribe("totals", 1, Start::First).await.unwrap();
+        orders.rename("totals", "sums").await.unwrap();
+        assert_retired("totals").await;
+        db.topic::<u32>("other").subscribe("totals", 1, Start::First).await.unwrap();
+
+        orders.rename("sums", "totals").await.unwrap();
+        orders.subscribe("totals", 1, Start::First).await.unwrap();
+        assert_retired("sums").await;
+        assert!(!orders.revive("totals").await.unwrap());
+
+        assert!(orders.unsubscribe("totals").await.unwrap());
+        assert_retired("totals").await;
+        assert!(orders.revive("totals").await.unwrap() && !orders.revive("totals").await.unwrap());
+        assert!(!orders.unsubscribe("totals").await.unwrap(), "that retires no name");
+        orders.subscribe("totals", 1, Start::First).await.unwrap();
+
+        orders.subscribe_relay("hooks", Start::First).await.unwrap();
+        orders.relay("hooks").await.unwrap().discard().await.unwrap();
+        orders.subscribe_relay("hooks", Start::First).await.unwrap_err();
+        assert!(orders.revive("relay:hooks").await.unwrap());
+        orders.subscribe_relay("hooks", Start::First).await.unwrap();
+    });
+}
+
+async fn a_look_tells_that_an_open_subscription_holds_its_topic_up(stage: Stage<'_>) {
+    let db = stage.replica().db;
+    let look = async || {
+        let topics = ["orders", "other"].map(|name| (name.to_owned(), 0));
+        let looks = with_client!(&db, db => db.look(&topics).await.unwrap());
+        Vec::from_iter(looks.iter().map(|look| (look.head, look.is_locked)))
+    };
+    let mut migration = stage.server.session();
+    migration.sql("BEGIN; SELECT leasehold.subscribe('orders', 'late', 1, NULL)").await;
+    stage.produce(1);
+    assert_eq!(look().await, [(0, true), (0, false)]);
+    migration.sql("COMMIT").await;
+    assert_eq!(look().await, [(1, false), (0, false)]);
+}
+
+async fn an_old_snapshot_subscribes_no_retired_name(stage: Stage<'_>) {
+    let job = client(&url("app", stage.server.addr())).await;
+    job.batch_execute("BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT 1").await.unwrap();
+    stage.call("subscribe('orders', 'old', 1, 0)");
+    stage.call("unsubscribe('orders', 'old')");
+    let error = job.batch_execute("SELECT leasehold.subscribe('orders', 'old', 1, 0)").await.unwrap_err();
+    assert_eq!(error.code(), Some(&SqlState::T_R_SERIALIZATION_FAILURE));
+}
+
+async fn an_old_snapshot_trims_nothing_that_a_rewind_needs(stage: Stage<'_>) {
+    consume_by_hand(&stage, 1);
+    let job = client(&url("app", stage.server.addr())).await;
+    job.batch_execute("BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT 1").await.unwrap();
+    stage.call("topic_lock_history('orders'); UPDATE leasehold.progress SET position = '0'");
+    let error = job.batch_execute(&format!("SELECT leasehold.{TRIM}")).await.unwrap_err();
+    assert_eq!(error.code(), Some(&SqlState::T_R_SERIALIZATION_FAILURE));
 }
 
 async fn a_trim_keeps_what_any_shard_may_need(stage: Stage<'_>) {
@@ -289,8 +361,8 @@ async fn each_mistake_names_its_remedy(stage: Stage<'_>) {
         }
     }
     for (call, remedy) in [
-        ("append('orders', NULL, '1')", "needs a key"),
-        ("append('orders', '', NULL)", "needs a key"),
+        ("append('orders', NULL, '1')", "has the key NULL"),
+        ("append('orders', '', NULL)", "has the value NULL"),
         ("append('orders', repeat('é', 513), '1')", "these have 1026"),
         ("append('orders', '', '1', repeat('a', 1025))", "and 1025"),
         ("append('orders', '', 'no JSON')", "json"),

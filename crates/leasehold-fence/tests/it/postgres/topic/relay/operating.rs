@@ -36,6 +36,7 @@ async fn no_operation_loses_or_reorders_a_record(adapter: Adapter) {
         an_unsubscribe_refuses_during_a_call_and_a_discard_ends_the_calls(stage().await),
         a_value_that_does_not_decode_parks_only_its_key(stage().await),
         stored_queues_are_continued(stage().await),
+        three_leases_make_each_call_once(stage().await),
     );
 }
 
@@ -137,6 +138,8 @@ async fn a_rename_during_a_call_repeats_only_that(stage: Stage<'_>) {
     stage.server.until(STALLS, "1").await;
 
     produce(&stage, 1, 1).await;
+    // The old leader's claim has moved with the queues.
+    stage.operate("UPDATE leasehold.relay_claim SET expires_at = now()").await;
     let _new = receiver.start(&replica, "new").await;
     receiver.assert_delivered(stage.server).await;
     assert_eq!(receiver.seen().calls, ["k0/1", "k0/1", "k0/2", "k0/3"]);
@@ -159,8 +162,20 @@ async fn an_unsubscribe_refuses_during_a_call_and_a_discard_ends_the_calls(stage
     assert_eq!(receiver.seen().calls, ["k0/1"]);
 
     // The same worker goes on with a new subscription.
+    stage.operate("SELECT leasehold.revive('orders', 'relay:hooks')").await;
     with_client!(&replica.db, db => db.topic::<u32>("orders").subscribe_relay("hooks", Start::First).await.unwrap());
     receiver.assert_delivered(stage.server).await;
+}
+
+async fn three_leases_make_each_call_once(stage: Stage<'_>) {
+    let receiver = Receiver::new();
+    let mut running = Vec::new();
+    for lease in ["hooks", "renamed", "shard"] {
+        running.push(receiver.start_under(&stage.replica(), "hooks", lease).await);
+    }
+    produce(&stage, 4, 60).await;
+    receiver.assert_delivered(stage.server).await;
+    assert_eq!(receiver.seen().calls.len(), 60, "I37");
 }
 
 async fn a_value_that_does_not_decode_parks_only_its_key(stage: Stage<'_>) {

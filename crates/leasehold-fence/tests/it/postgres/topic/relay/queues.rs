@@ -32,6 +32,8 @@ async fn the_queues_keep_their_rules(adapter: Adapter) {
         the_offset_of_a_relay_without_a_queue_does_not_move(rounds().await),
         the_status_tells_failures_from_successes_and_skips(rounds().await),
         a_rename_moves_the_queues_and_only_discard_drops_them(rounds().await),
+        a_relay_is_not_unsubscribed_while_a_record_follows_its_offset(rounds().await),
+        one_lease_at_a_time_has_calls_under_way(rounds().await),
         an_operator_waits_for_a_round_and_sees_its_rows(rounds().await),
         a_row_that_is_corrected_during_a_round_becomes_due(rounds().await),
         each_mistake_names_its_remedy(rounds().await),
@@ -131,6 +133,7 @@ async fn the_offset_of_a_relay_without_a_queue_does_not_move(rounds: Rounds<'_>)
     assert!(error.to_string().contains("subscribe_relay after the number 1"), "{error}");
 
     rounds.stage.call("unsubscribe('orders', 'relay:hooks')");
+    rounds.stage.call("revive('orders', 'relay:hooks')");
     rounds.stage.call("subscribe_relay('orders', 'hooks', 0)");
     assert_eq!(names(&rounds.run(round(0, 2, &[])).await), "a1 b2");
 }
@@ -195,11 +198,52 @@ async fn a_rename_moves_the_queues_and_only_discard_drops_them(rounds: Rounds<'_
         }
         assert_eq!(server.sql(QUEUED), "3", "the other relay keeps its rows");
         db.discard("orders", "relay:mail").await.unwrap();
+        db.revive("orders", HOOKS).await.unwrap();
         db.subscribe("orders", HOOKS, 1, Start::Next).await.unwrap();
         assert!(db.unsubscribe("orders", HOOKS).await.unwrap());
         assert!(db.statuses().await.unwrap().is_empty());
     });
     assert_eq!(server.sql("SELECT count(*) FROM leasehold.progress"), "0");
+}
+
+async fn a_relay_is_not_unsubscribed_while_a_record_follows_its_offset(rounds: Rounds<'_>) {
+    let unsubscribe = || rounds.stage.try_call("unsubscribe('orders', 'relay:hooks')");
+    rounds.stage.produce(1);
+    assert!(unsubscribe().expect_err("I37: the record is pending").contains("discard"));
+    rounds.number();
+    assert!(unsubscribe().expect_err("I37: the record is numbered").contains("discard"));
+    let calls = rounds.run(round(0, 1, &[])).await;
+    rounds.run(round(1, 1, &[success(&calls[0])])).await;
+    assert_eq!(unsubscribe().unwrap(), "t");
+}
+
+async fn one_lease_at_a_time_has_calls_under_way(rounds: Rounds<'_>) {
+    let other = Round { lease: "other's", ..round(1, 1, &[]) };
+    let rival =
+        async || with_client!(&rounds.db, db => db.rival("orders", HOOKS, other.lease).await.unwrap());
+    let expire_in = |time: &str| {
+        rounds
+            .stage
+            .server
+            .sql(&format!("UPDATE leasehold.relay_claim SET expires_at = now() + interval '{time}'"));
+    };
+    rounds.produce("ab");
+    let calls = rounds.run(round(0, 1, &[])).await;
+    let error = rounds.try_run(Round { last: 2, ..other }).await.unwrap_err();
+    assert!(error.to_string().contains(r#"under the lease "hooks""#), "I37: {error}");
+
+    // A round with a call under way renews the claim, and one without any ends it.
+    expire_in("-1 s");
+    assert_eq!(rival().await, None);
+    rounds.run(Round { running: &["a".into()], ..round(1, 1, &[]) }).await;
+    assert_eq!(rival().await.as_deref(), Some("hooks"));
+    rounds.run(round(1, 1, &[success(&calls[0])])).await;
+    assert_eq!(names(&rounds.run(Round { last: 2, ..other }).await), "b2");
+    rounds.try_run(round(2, 2, &[])).await.unwrap_err();
+
+    // The clock has stepped back.
+    expire_in("1 hour");
+    assert_eq!(names(&rounds.run(round(2, 2, &[])).await), "b2");
 }
 
 async fn an_operator_waits_for_a_round_and_sees_its_rows(rounds: Rounds<'_>) {

@@ -15,6 +15,7 @@ use leasehold_testkit::steps::TTL;
 use std::time::Duration;
 
 pub(super) const HOOKS: &str = "relay:hooks";
+pub(super) const HOOKS_LEASE: &str = "hooks";
 pub(super) const HOUR: Duration = Duration::from_secs(3600);
 
 pub(super) struct Rounds<'a> {
@@ -27,7 +28,7 @@ impl<'a> Rounds<'a> {
     pub(super) async fn new(stage: Stage<'a>) -> Self {
         stage.call(SUBSCRIBE);
         let db = Db::new(stage.adapter, &url("app", stage.server.addr()));
-        Self { guard: stage.node.lease("hooks").ttl(TTL).acquire().await.unwrap(), stage, db }
+        Self { guard: stage.node.lease(HOOKS_LEASE).ttl(TTL).acquire().await.unwrap(), stage, db }
     }
 
     /// Appends and numbers a record for each letter, which is its key.
@@ -78,6 +79,7 @@ pub(super) const fn round(after: u64, last: u64, outcomes: &[Outcome]) -> Round<
     Round {
         topic: "orders",
         consumer: HOOKS,
+        lease: HOOKS_LEASE,
         outcomes,
         after,
         last,
