@@ -54,6 +54,8 @@ pub(super) struct Machine {
     paused_until: Instant,
     /// Whether another lease had calls under way when the relay last asked.
     has_rival: bool,
+    /// Whether a round has claimed the relay for calls that a stop has dropped. The next round ends that claim.
+    has_unused_claim: bool,
     stop: Option<Stop>,
 }
 
@@ -91,6 +93,7 @@ impl Machine {
             failed_rounds: 0,
             paused_until: now,
             has_rival: false,
+            has_unused_claim: false,
             stop: None,
         }
     }
@@ -105,7 +108,11 @@ impl Machine {
 
     /// Returns whether a stop has nothing to wait for.
     pub(super) fn is_idle(&self) -> bool {
-        self.running.is_empty() && self.outcomes.is_empty()
+        self.running.is_empty() && !self.owes_round()
+    }
+
+    const fn owes_round(&self) -> bool {
+        !self.outcomes.is_empty() || self.has_unused_claim
     }
 
     pub(super) const fn is_stopping(&self) -> bool {
@@ -119,7 +126,7 @@ impl Machine {
 
     /// Returns when a round is due without new records.
     pub(super) fn round_at(&self) -> Option<Instant> {
-        if !self.outcomes.is_empty() {
+        if self.owes_round() {
             return Some(self.paused_until);
         }
         if self.is_stopping() {
@@ -146,6 +153,7 @@ impl Machine {
     pub(super) fn on_committed(&mut self, places: Places, mut due: Due, now: Instant) -> Vec<Delivery> {
         self.outcomes.clear();
         self.failed_rounds = 0;
+        self.has_unused_claim = self.is_stopping() && self.running.is_empty() && !due.deliveries.is_empty();
         if self.is_stopping() {
             // The stop may be withdrawn.
             self.next_round = now;
@@ -237,7 +245,6 @@ impl Machine {
     pub(super) fn has_stopped(&self, can_store: bool, now: Instant) -> bool {
         let Some(stop) = self.stop else { return false };
         let has_given_up = !can_store || self.has_rival || self.failed_rounds > 0 && now >= stop.halfway;
-        self.waits_for_calls_until().is_none_or(|until| now >= until)
-            && (self.outcomes.is_empty() || has_given_up)
+        self.waits_for_calls_until().is_none_or(|until| now >= until) && (!self.owes_round() || has_given_up)
     }
 }

@@ -210,11 +210,16 @@ impl<D: Queues> Runner<D> {
         let Shared { term, shard, mark, .. } = &*self.shared;
         let stop = StopRequest::of(term);
         let request = self.database.rival(&shard.topic, &shard.consumer, mark.lease.as_str());
-        let rival = tokio::select! {
+        let answer = tokio::select! {
             biased;
             () = stop.made() => None,
-            answer = timeout(STATUS_TIMEOUT, request) => answer.ok().and_then(Result::ok).flatten(),
+            answer = timeout(STATUS_TIMEOUT, request) => answer.ok(),
         };
+        let rival = answer.transpose().map(Option::flatten).unwrap_or_else(|error| {
+            let message = "cannot find out whether another lease runs a relay";
+            term.claim.resource_telemetry.warn(mark, message, &cause_of(&error));
+            None
+        });
         if let Some(rival) = &rival {
             if !self.machine.has_rival() {
                 telemetry::relay_waits_for_lease(mark, &shard.topic, rival);

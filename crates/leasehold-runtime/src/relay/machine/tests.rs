@@ -215,6 +215,17 @@ fn a_stop_begins_no_call_and_stores_the_last_outcome() {
 }
 
 #[test]
+fn a_stop_ends_the_claim_of_calls_that_it_has_dropped() {
+    let mut rig = Rig::new(4);
+    let places = rig.machine.begin_round(rig.now);
+    rig.stop(20 * SECOND);
+    rig.machine.on_committed(places, due(&[("a", 0)]), rig.now);
+    assert!(rig.round_in() == Some(Duration::ZERO) && !rig.has_stopped_after(SECOND));
+    rig.round(&[]);
+    assert!(rig.has_stopped_after(Duration::ZERO));
+}
+
+#[test]
 fn a_stop_gives_up_outcomes_that_it_cannot_store() {
     let mut rig = Rig::new(4);
     rig.round(&[("a", 0)]);
