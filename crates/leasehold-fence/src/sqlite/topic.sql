@@ -33,5 +33,5 @@ CREATE TABLE IF NOT EXISTS main.leasehold_retired (
 ) WITHOUT ROWID;
 CREATE TRIGGER IF NOT EXISTS main.leasehold_refuse_retired BEFORE INSERT ON leasehold_subscription
 WHEN EXISTS (SELECT 1 FROM leasehold_retired WHERE topic = NEW.topic AND consumer = NEW.consumer) BEGIN
-  SELECT RAISE(ABORT, 'this name was renamed or unsubscribed, and would apply its records again; deploy the program without that name, or free it by `leasehold feed revive`');
+  SELECT RAISE(ABORT, 'this name was renamed or unsubscribed, and would apply its records again; deploy the program without that name, or free it by `leasehold feed revive`, which deletes its row from leasehold_retired');
 END;

@@ -64,7 +64,7 @@ impl File<'_> {
         let insert = || self.0.prepare_cached(APPEND)?.execute(values);
         let mut result = insert();
         // Other errors can roll the transaction back, and a second attempt would then commit by itself.
-        if result.as_ref().is_err_and(|error| error.to_string().starts_with("no such table")) {
+        if result.as_ref().is_err_and(lacks_objects) {
             self.create_tables()?;
             result = insert();
         }
@@ -199,6 +199,12 @@ impl Tables for File<'_> {
         );
         self.execute(&sql, params_from_iter(key.map(Some).into_iter().chain(row.values())))
     }
+}
+
+/// Outside of a transaction, the view is created before its trigger, and a crash or another append can come between.
+fn lacks_objects(error: &rusqlite::Error) -> bool {
+    let message = error.to_string();
+    message.starts_with("no such table") || message.starts_with("cannot modify leasehold_append")
 }
 
 /// No record has a higher number.

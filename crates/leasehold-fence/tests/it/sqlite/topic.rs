@@ -184,7 +184,9 @@ async fn an_append_keeps_the_id_of_the_producers_last_row() {
         app.orders.append_blocking(&producer, "ann", &1).unwrap();
         assert_eq!(producer.last_insert_rowid(), id);
     }
-    assert_eq!(app.orders.lags().await.unwrap()[0].records, 2);
+    app.execute("DROP TRIGGER leasehold_append_record").await;
+    app.orders.append_blocking(&producer, "ann", &1).unwrap();
+    assert_eq!(app.orders.lags().await.unwrap()[0].records, 3);
 }
 
 #[tokio::test]
