@@ -70,9 +70,10 @@ fn objects() -> Objects {
 /// Returns the statements that install topics, if they are missing or outdated, and the session may. They need the
 /// table `progress`. They also set the sequence of arrivals, if that is behind.
 pub(crate) fn install_if_allowed(quoted_schema: &str) -> String {
+    // A lock must not keep a program from starting. The next look sets the sequence too, and `doctor` reports it.
     let advance = ADVANCE_SEQUENCE.replace("@schema@", quoted_schema);
     objects().start_sql(quoted_schema)
-        + &unless(&advance, "insufficient_privilege OR read_only_sql_transaction")
+        + &unless(&advance, "insufficient_privilege OR read_only_sql_transaction OR lock_not_available")
 }
 
 /// Returns a statement that grants all that programs do with topics, if the schema has them, and this role may.
@@ -92,6 +93,6 @@ pub(crate) fn grant(quoted_schema: &str, quoted_role: &str) -> String {
 mod tests {
     #[test]
     fn a_change_of_the_sql_raises_the_revision() {
-        super::objects().assert_revision_describes_script(&[2_884_193_649, 953_962_592]);
+        super::objects().assert_revision_describes_script(&[2_884_193_649, 1_085_220_286]);
     }
 }

@@ -136,6 +136,12 @@ BEGIN
     has_more := NULL;
     cost_micros := 0;
     IF pg_try_advisory_xact_lock(@schema@.topic_lock(t, 'numbers')) THEN
+      -- Only another topic may still show that the sequence is behind. To ask them all is too costly for each look.
+      IF coalesce(known, 0) = 0
+        AND (SELECT p.arrival FROM @schema@.topic_pending p WHERE p.topic = t ORDER BY p.arrival LIMIT 1) IS NOT NULL
+      THEN
+        PERFORM @schema@.topic_advance_sequence();
+      END IF;
       -- Many backlogs together must not outlast a timeout, or none of them would ever move.
       share := CASE WHEN clock_timestamp() - began < interval '250 ms' THEN 1 ELSE 100 END;
       SELECT n.has_more, extract(epoch FROM n.cost) * 1000000 INTO has_more, cost_micros

@@ -140,10 +140,20 @@ END$$;
 CREATE OR REPLACE FUNCTION @schema@.relay_rival(of_topic text, of_consumer text, own_lease text) RETURNS text
 LANGUAGE plpgsql STABLE @entry@
 AS $$
+DECLARE
+  rival text COLLATE "C";
 BEGIN
-  RETURN (SELECT c.lease FROM @schema@.relay_claim c
+  rival := (SELECT c.lease FROM @schema@.relay_claim c
     WHERE c.queue = (SELECT r.queue FROM @schema@.relay_queue r WHERE r.topic = of_topic COLLATE "C" AND r.consumer = of_consumer COLLATE "C")
       AND c.lease <> own_lease COLLATE "C" AND c.expires_at - clock_timestamp() BETWEEN interval '0' AND 2 * interval '@claim seconds@ s');
+  -- A caller that gives no name has our own lease if only one lease has ever opened the relay. So an ordinary deploy from
+  -- or to such a release waits for nothing.
+  IF '' IN (rival, own_lease COLLATE "C") AND has_table_privilege('@schema@.mark', 'SELECT') THEN
+    IF (SELECT count(*) FROM @schema@.mark m WHERE m.resource = of_consumer COLLATE "C") = 1 THEN
+      RETURN NULL;
+    END IF;
+  END IF;
+  RETURN rival;
 END$$;
 
 -- Stores outcomes, of which one without an error is a success. Then it copies records, and returns the rows to call,

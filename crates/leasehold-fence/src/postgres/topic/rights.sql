@@ -1,6 +1,7 @@
 
 -- An upgrade must need no new grants. So each role that may consume gets the new functions, and a producer gets none. A
 -- new table gets the rights and the publications of the subscriptions, or backups would fail, and a move would lose it.
+-- The owner gets the internal functions too, because it cannot always be made their owner.
 FOR command IN
   WITH new_table AS (
     SELECT c.oid::regclass AS name FROM pg_class c
@@ -10,8 +11,9 @@ FOR command IN
   )
   SELECT format('GRANT EXECUTE ON FUNCTION %s TO %s', p.oid::regprocedure, a.grantee::regrole)
     FROM pg_proc p, pg_proc look, aclexplode(look.proacl) a
-    WHERE p.pronamespace = schema_id AND p.proname = ANY (functions) AND p.prosecdef AND p.oid <> ALL (earlier)
+    WHERE p.pronamespace = schema_id AND p.proname = ANY (functions) AND p.oid <> ALL (earlier)
       AND look.oid = '@schema@.topic_look'::regproc AND look.oid = ANY (earlier) AND a.grantee <> 0
+      AND (p.prosecdef OR a.grantee = look.proowner)
   UNION ALL
   SELECT format('GRANT %s ON %s TO %s', a.privilege_type, t.name, a.grantee::regrole)
     FROM new_table t, model, aclexplode(model.relacl) a WHERE a.grantee <> 0

@@ -45,6 +45,10 @@ BEGIN
     RAISE feature_not_supported USING MESSAGE = 'the sequence of the topics in @schema@ is behind their records, '
       'as after logical replication: run `leasehold doctor --migrate --store URL` as the owner';
   END IF;
+  -- Each session that has read the sequence keeps a lock on it. So a second one must fail, or the two would deadlock.
+  IF NOT pg_try_advisory_xact_lock(@schema@.topic_lock('', 'sequence')) THEN
+    RAISE lock_not_available USING MESSAGE = 'another session is setting the sequence of the topics in @schema@: try again';
+  END IF;
   BEGIN
     LOCK TABLE @schema@.topic_pending IN SHARE ROW EXCLUSIVE MODE;
   EXCEPTION WHEN lock_not_available THEN

@@ -25,6 +25,7 @@ async fn a_restore_or_a_move_opens_nothing_and_reorders_nothing(adapter: Adapter
         the_next_start_closes_the_functions_of_a_restore_without_privileges(stage().await),
         an_installation_sets_a_sequence_that_is_behind(stage().await),
         a_look_puts_records_in_order_that_were_appended_before_the_sequence_was_set(stage().await),
+        a_first_look_learns_from_another_topic_that_the_sequence_is_behind(stage().await),
         a_repair_of_the_sequence_is_whole_or_not_at_all(stage().await),
         vacuum_shortens_no_table_of_large_values(stage().await),
     );
@@ -77,6 +78,17 @@ async fn a_look_puts_records_in_order_that_were_appended_before_the_sequence_was
     let _running = stage.replica().start("copy").await;
     stage.assert_applied("copy").await;
     stage.operate("SELECT count(produce('k' || n % 8)) FROM generate_series(1, 120) n").await;
+    stage.assert_applied("copy").await;
+}
+
+async fn a_first_look_learns_from_another_topic_that_the_sequence_is_behind(stage: Stage<'_>) {
+    move_database(&stage);
+    stage.server.sql(&format!(
+        "SELECT setval('leasehold.topic_pending_arrival_seq', 1000), leasehold.append('other', '', '1'); {FORGET_SEQUENCE}"
+    ));
+    stage.produce(8);
+    stage.server.sql("SELECT setval('leasehold.topic_pending_arrival_seq', 500)");
+    let _running = stage.replica().start("copy").await;
     stage.assert_applied("copy").await;
 }
 

@@ -232,6 +232,14 @@ async fn one_lease_at_a_time_has_calls_under_way(rounds: Rounds<'_>) {
     let error = rounds.try_run(Round { last: 2, ..other }).await.unwrap_err();
     assert!(error.to_string().contains(r#"under the lease "hooks""#), "I37: {error}");
 
+    // The last release gives no name. It can have another lease only if two have opened the relay.
+    let unnamed = Round { lease: "", ..round(1, 1, &[]) };
+    let marks = "INSERT INTO leasehold.mark VALUES ('relay:hooks', 'renamed', 1)";
+    assert_eq!(names(&rounds.run(unnamed).await), "a1");
+    rounds.run(round(1, 1, &[])).await;
+    rounds.stage.server.sql(marks);
+    rounds.try_run(unnamed).await.unwrap_err();
+
     // A round with a call under way renews the claim, and one without any ends it.
     expire_in("-1 s");
     assert_eq!(rival().await, None);
