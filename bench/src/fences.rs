@@ -1,6 +1,5 @@
 //! A write behind a fence, beside the same write without one.
 
-#[cfg(feature = "unreleased")]
 mod http;
 pub(crate) mod opened;
 pub(crate) mod orders;
@@ -28,7 +27,6 @@ pub(crate) fn run(table: &mut Table) -> anyhow::Result<()> {
     tokio::runtime::Runtime::new()?.block_on(async {
         redis::run(table, &cores).await?;
         postgres::run(table, &cores).await?;
-        #[cfg(feature = "unreleased")]
         http::run(table).await?;
         Ok(())
     })

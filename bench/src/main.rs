@@ -73,7 +73,6 @@ mod memory;
 mod overload;
 mod pairs;
 mod postgres;
-#[cfg(feature = "unreleased")]
 mod relay;
 mod renewals;
 mod resource;
@@ -89,7 +88,6 @@ mod stores;
 mod table;
 mod takeover;
 mod telemetry;
-#[cfg(feature = "unreleased")]
 mod topics;
 mod waiters;
 mod workers;
@@ -134,13 +132,11 @@ fn main() -> anyhow::Result<()> {
             measure_divided(&mut table, part, divisor.parse()?)?;
             print!("{}", table.markdown());
         }
-        #[cfg(feature = "unreleased")]
         ["--only", part, records] if part.starts_with("topics") && records.starts_with(char::is_numeric) => {
             let mut table = Table::default();
             topics::run(&mut table, part, Some(records.parse()?))?;
             print!("{}", table.markdown());
         }
-        #[cfg(feature = "unreleased")]
         ["--only", part, size] if part.starts_with("relay") && size.starts_with(char::is_numeric) => {
             let mut table = Table::default();
             relay::run(&mut table, part, Some(size.parse()?))?;
@@ -176,7 +172,6 @@ fn main() -> anyhow::Result<()> {
         ["list", url] => status::list(url)?,
         ["select", file] => status::select(file)?,
         [role @ ("entities" | "history"), url] => entities::replica(url, *role == "history")?,
-        #[cfg(feature = "unreleased")]
         ["relay-replica"] => leasehold_tests::dispatch::run_replica().map_err(anyhow::Error::from_boxed)?,
         ["schedules"] => schedules::child()?,
         ["shards", url, count] => shards::member(url, count)?,
@@ -232,9 +227,7 @@ fn measure(parts: &[&str]) -> anyhow::Result<Table> {
             _ if part.starts_with("contention") => contention::run(&mut table, part)?,
             _ if part.starts_with("overload") => overload::run(&mut table, part)?,
             _ if part.starts_with("entities") => entities::run(&mut table, part)?,
-            #[cfg(feature = "unreleased")]
             _ if part.starts_with("topics") => topics::run(&mut table, part, None)?,
-            #[cfg(feature = "unreleased")]
             _ if part.starts_with("relay") => relay::run(&mut table, part, None)?,
             _ if is_divisible(part) => measure_divided(&mut table, part, NonZero::<u32>::MIN)?,
             _ => bail!("there is no part {part}"),

@@ -86,15 +86,10 @@ async fn orders(table: &mut Table, url: &str, callers: u32, load: &str) -> Resul
         insert(&mut tx, "paid").await?;
         Ok(tx.commit().await?)
     };
-    let ways = [
-        #[cfg(feature = "unreleased")]
-        "begin",
-        "open",
-    ];
+    let ways = ["begin", "open"];
     for way in ways {
         let pay = |term: Term| async move {
             let mut tx = match way {
-                #[cfg(feature = "unreleased")]
                 "begin" => term.begin("orders", db.clone()).await?,
                 _ => term.open("orders", db.clone()).await?.begin().await?,
             };
