@@ -35,7 +35,7 @@ const CHANGES: (&str, &str) = (
 );
 
 pub(crate) const LAST: Release = Release {
-    commit: "402b3d5607935c49d27a8c9558c3ed1ccbf0e809",
+    commit: "762faac71a69ee79dfe4995981a6f59f039c74ac",
     targets: "--bin=leasehold --bin=counter --example=entities --example=messages --example=histories --example=changes",
     added: &[ENTITIES, MESSAGES, HISTORIES, CHANGES],
 };
