@@ -25,6 +25,9 @@ const FOREIGN: [&str; 6] = [
     "implementors",
 ];
 
+/// Crates that a library exports as a module. Their names are either not ours, or listed under the crate itself.
+const EXPORTED_CRATES: [&str; 4] = ["leasehold", "opentelemetry", "opentelemetry_sdk", "ractor"];
+
 pub(super) fn check() -> Result<()> {
     let mut offered = BTreeSet::new();
     for library in super::semver::libraries(crate::root())?.keys() {
@@ -49,6 +52,10 @@ fn collect(folder: &Path, module: &str, paths: &mut BTreeSet<String>) -> Result<
     for entry in fs::read_dir(folder).with_context(|| format!("cannot list {}", folder.display()))? {
         let entry = entry?;
         let name = entry.file_name().to_string_lossy().into_owned();
+        if EXPORTED_CRATES.contains(&name.as_str()) {
+            paths.insert(format!("{module}::{name}"));
+            continue;
+        }
         if entry.file_type()?.is_dir() {
             collect(&entry.path(), &format!("{module}::{name}"), paths)?;
             continue;
