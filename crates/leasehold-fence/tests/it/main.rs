@@ -59,6 +59,8 @@ mod retire;
 mod retired_by_a_release;
 #[cfg(feature = "sqlite")]
 mod sqlite;
+#[cfg(all(feature = "sqlite", feature = "sqlx"))]
+mod topics_of_a_release;
 #[cfg(any(feature = "postgres", feature = "redis", feature = "sqlite"))]
 mod transfers;
 

@@ -20,7 +20,7 @@ const CHANGE_WAIT_LIMIT: &str =
     SET search_path = pg_catalog, pg_temp AS $$SELECT interval '7 s'$$";
 /// Changes whenever a function is created or replaced.
 const ROW_VERSIONS: &str = "SELECT string_agg(xmin::text, ' ' ORDER BY oid) FROM pg_proc WHERE pronamespace = 'leasehold'::regnamespace";
-const LAST_RELEASE: &str = "402b3d5";
+const WITHOUT_REVISIONS: &str = "402b3d5";
 
 fn schema() -> Identifier {
     Identifier::new("leasehold").unwrap()
@@ -89,7 +89,7 @@ async fn the_owner_replaces_an_earlier_revision_and_what_has_changed_under_the_s
 async fn an_upgrade_lets_the_server_inline_the_wait_limit() {
     let server = server().await;
     let is_called = || server.sql(&format!("EXPLAIN VERBOSE {WAIT_LIMIT}")).contains("wait_limit");
-    restore(&server, LAST_RELEASE);
+    restore(&server, WITHOUT_REVISIONS);
     assert!(is_called());
     install(Adapter::Tokio, &server, "keeper").await.unwrap();
     assert!(!is_called());
@@ -106,7 +106,7 @@ async fn an_upgrade_keeps_every_body_of_0_1_12_and_waits_for_no_job() {
           AND oid < coalesce(to_regproc('leasehold.marks_revision')::oid, 4294967295::oid)";
     let server = server().await;
     for adapter in ADAPTERS {
-        restore(&server, LAST_RELEASE);
+        restore(&server, WITHOUT_REVISIONS);
         let released = server.sql(BODIES);
         assert_starts_change_nothing(&server, &["app"]).await;
         server.sql("ALTER ROLE keeper SET default_transaction_read_only = on");
@@ -132,7 +132,7 @@ async fn a_migration_keeps_the_bodies_of_0_1_3_for_0_1_12() {
         "SELECT string_agg(concat_ws(' ', pg_get_function_arguments(oid), proowner::regrole, md5(prosrc)),
         '; ' ORDER BY proname) FROM pg_proc WHERE proname IN ('fenced_0_1_3', 'guard_0_1_3')";
     let server = server().await;
-    restore(&server, LAST_RELEASE);
+    restore(&server, WITHOUT_REVISIONS);
     let released = server.sql(COPIES);
     for role in ["keeper", "postgres"] {
         restore(&server, "f1cb9cc");
@@ -167,7 +167,7 @@ async fn a_role_that_may_not_replace_unusable_functions_is_told_what_to_run() {
     }
 
     // A migration that changes nothing must not pass for an upgrade.
-    restore(&server, LAST_RELEASE);
+    restore(&server, WITHOUT_REVISIONS);
     let error = server.try_sql(&format!("SET ROLE app; {}", marks_sql(&schema()))).unwrap_err();
     assert!(error.contains("as the owner"), "{error}");
 }

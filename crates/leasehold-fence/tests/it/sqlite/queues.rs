@@ -1,6 +1,6 @@
 //! The rules of a relay's queues in a SQLite file, one round at a time.
 
-use super::topic::{App, FIXTURE};
+use super::topic::App;
 use leasehold::{
     FencedError, LeaseGuard,
     topic::{Start, Topics},
@@ -284,22 +284,6 @@ async fn a_file_without_relays_needs_none_of_their_tables() {
     app.orders.rename("copy", "other").await.unwrap();
     app.database.subscribe("orders", HOOKS, 1, Start::First).await.unwrap();
     assert_eq!(names(&Leader::of(app).await.round(Round { last: 1, ..ROUND }).await), "a1");
-}
-
-/// The fixture has a parked key whose first record was trimmed from the topic, and a record that is yet to be copied.
-#[tokio::test]
-async fn a_relay_goes_on_in_the_stored_tables() {
-    let app = App::new().await;
-    app.execute(FIXTURE).await;
-    let view = "SELECT concat_ws('|', topic, relay, key, added_at, failures, due, error, waiting) FROM leasehold_parked";
-    assert_eq!(app.ask(view), "orders|hooks|zoë|2027-01-05 21:19:58|1|2027-01-05 21:19:59|503|2");
-
-    let leader = Leader::of(app).await;
-    let mut due = leader.round(Round { after: 3, probes: 1, ..at(4, &[]) }).await;
-    for wanted in ["zoë1 ann3", "zoë2", "zoë4", ""] {
-        assert_eq!(names(&due), wanted);
-        due = leader.round(at(4, &Vec::from_iter(due.deliveries.iter().map(success)))).await;
-    }
 }
 
 /// Counts the instructions of SQLite's machine, beside a long queue and many parked keys.

@@ -17,7 +17,6 @@ use std::{
 };
 use tempfile::TempDir;
 
-pub(super) const FIXTURE: &str = include_str!("../../../testdata/topics/sqlite.sql");
 pub(super) const COPIES: &str =
     "SELECT coalesce(group_concat(value), '') FROM (SELECT value FROM copy ORDER BY rowid)";
 const BEGINNING: Offset = Offset { number: 0, stamp: None };
@@ -419,27 +418,4 @@ async fn a_replica_measures_all_lags_once_in_ten_seconds() {
     }
     tokio::time::sleep(Duration::from_mins(1)).await;
     assert_eq!(*seen.lock().unwrap(), ["orders Some(\"absent\") 1", "unread None 1"].repeat(2));
-}
-
-/// The fixture has a consumer that was split after two records, and a trimmed first record.
-#[tokio::test]
-async fn a_consumer_goes_on_in_the_stored_tables() {
-    let app = App::new().await;
-    app.execute(FIXTURE).await;
-    app.orders.send("zoë", &5).await.unwrap();
-    let _copy = app.copy().await;
-    let copies = "SELECT group_concat(key || value) FROM (SELECT * FROM copy ORDER BY key, rowid)";
-    app.until(copies, "ann3,zoë4,zoë5").await;
-
-    // The same key has the same hash, and new files have the same tables.
-    assert_eq!(
-        app.ask("SELECT format('%d', count(DISTINCT hash)) FROM leasehold_record WHERE key = 'zoë'"),
-        "1"
-    );
-    let new = App::new().await;
-    new.orders.send("ann", &1).await.unwrap();
-    let tables = "SELECT group_concat(sql) FROM (SELECT sql FROM sqlite_schema \
-                  WHERE tbl_name IN ('leasehold_record', 'leasehold_subscription', 'leasehold_delivery', \
-                  'leasehold_failing_relay', 'leasehold_parked') ORDER BY name)";
-    assert_eq!(new.ask(tables), app.ask(tables));
 }

@@ -1,8 +1,8 @@
-//! Who installs topics, the rights that each role needs, and the tables that a release has stored.
+//! Who installs topics, and the rights that each role needs.
 
 use super::{
     replica::{Db, Replica},
-    stage::{PENDING, Stage, TABLES, url},
+    stage::{PENDING, Stage, url},
 };
 use crate::postgres::{
     support::{Adapter, client, server},
@@ -12,7 +12,6 @@ use leasehold::topic::Topics;
 use leasehold_fence::postgres::{Identifier, grants_sql, install_marks, marks_sql};
 use leasehold_testkit::run_cases;
 
-pub(super) const STORED: &str = include_str!("../../../../testdata/topics-1/postgres.sql");
 const HAS_TOPICS: &str = "SELECT to_regclass('leasehold.topic_record') IS NOT NULL";
 
 on_each_client!(each_role_needs_only_its_documented_rights);
@@ -25,11 +24,10 @@ async fn each_role_needs_only_its_documented_rights(adapter: Adapter) {
         a_producer_needs_only_append(stage().await),
         a_missing_right_ends_the_consumer(stage().await),
         neither_the_schema_nor_the_callers_path_or_collation_matters(stage().await),
-        stored_records_and_offsets_are_continued(stage().await),
     );
 }
 
-pub(super) async fn install(stage: &Stage<'_>, role: &str) {
+async fn install(stage: &Stage<'_>, role: &str) {
     let address = url(role, stage.server.addr());
     match stage.adapter {
         Adapter::Tokio => {
@@ -125,23 +123,4 @@ async fn neither_the_schema_nor_the_callers_path_or_collation_matters(stage: Sta
     };
     let _running = Replica::new(&stage.node, db).start("copy").await;
     stage.assert_applied("copy").await;
-}
-
-/// `testdata/write_topics.sh` has stored a split, trimmed records, an offset in the middle, and pending records.
-async fn stored_records_and_offsets_are_continued(stage: Stage<'_>) {
-    let server = stage.server;
-    server.reset().sql(STORED);
-    install(&stage, "postgres").await;
-    server.sql(TABLES);
-    server.sql(
-        "INSERT INTO committed SELECT id, key, (value::json ->> 0)::int FROM (
-           SELECT id, key, value FROM leasehold.topic_record WHERE number > 4
-           UNION ALL SELECT id, key, value FROM leasehold.topic_pending) unread;
-         INSERT INTO account SELECT key, max(place) FROM committed GROUP BY key",
-    );
-    stage.produce(8);
-    let replica = Replica::new(&stage.node, Db::new(stage.adapter, &url("postgres", server.addr())));
-    let running = replica.start("copy").await;
-    stage.assert_applied("copy").await;
-    assert_eq!((running.len(), server.sql("SELECT count(*) FROM applied")), (2, "16".into()));
 }

@@ -3,14 +3,10 @@
 use super::{
     QUEUED, SUBSCRIBE,
     receiver::{Receiver, Seen},
-    replica::{Db, Replica},
     serializable_server,
-    stage::{STALLS, Stage, TABLES, url},
+    stage::{STALLS, Stage},
 };
-use crate::postgres::{
-    support::Adapter,
-    topic::installation::{STORED, install},
-};
+use crate::postgres::support::Adapter;
 use leasehold::topic::{Start, Topics};
 use leasehold_testkit::run_cases;
 use std::time::Duration;
@@ -35,8 +31,6 @@ async fn no_operation_loses_or_reorders_a_record(adapter: Adapter) {
         a_rename_during_a_call_repeats_only_that(stage().await),
         an_unsubscribe_refuses_during_a_call_and_a_discard_ends_the_calls(stage().await),
         a_value_that_does_not_decode_parks_only_its_key(stage().await),
-        stored_queues_are_continued(stage().await),
-        three_leases_make_each_call_once(stage().await),
     );
 }
 
@@ -167,17 +161,6 @@ async fn an_unsubscribe_refuses_during_a_call_and_a_discard_ends_the_calls(stage
     receiver.assert_delivered(stage.server).await;
 }
 
-async fn three_leases_make_each_call_once(stage: Stage<'_>) {
-    let receiver = Receiver::new();
-    let mut running = Vec::new();
-    for lease in ["hooks", "renamed", "shard"] {
-        running.push(receiver.start_under(&stage.replica(), "hooks", lease).await);
-    }
-    produce(&stage, 4, 60).await;
-    receiver.assert_delivered(stage.server).await;
-    assert_eq!(receiver.seen().calls.len(), 60, "I37");
-}
-
 async fn a_value_that_does_not_decode_parks_only_its_key(stage: Stage<'_>) {
     let replica = stage.replica();
     let receiver = Receiver::new();
@@ -194,23 +177,4 @@ async fn a_value_that_does_not_decode_parks_only_its_key(stage: Stage<'_>) {
         assert!(hooks.skip("k0", &id).await.unwrap());
     });
     receiver.assert_delivered(stage.server).await;
-}
-
-/// `testdata/write_topics.sh` has stored a parked key, rows whose records were trimmed, and pending records.
-async fn stored_queues_are_continued(stage: Stage<'_>) {
-    let server = stage.server;
-    server.reset().sql(STORED);
-    install(&stage, "postgres").await;
-    server.sql(TABLES);
-    server.sql(
-        "INSERT INTO committed (id)
-           SELECT id FROM leasehold.relay_delivery UNION ALL SELECT id FROM leasehold.topic_pending;
-         UPDATE leasehold.relay_delivery SET due = now() WHERE due > now()",
-    );
-    assert_eq!(server.sql("SELECT relay, key, error, waiting FROM leasehold.parked"), "hooks|k1|refused|2");
-    let replica = Replica::new(&stage.node, Db::new(stage.adapter, &url("postgres", server.addr())));
-    let receiver = Receiver::new();
-    let _running = receiver.start(&replica, "hooks").await;
-    receiver.assert_delivered(server).await;
-    assert_eq!(receiver.seen().calls.len(), 12);
 }

@@ -51,17 +51,8 @@ impl Receiver {
 
     /// Runs the relay of this name, under a lease of its own.
     pub(super) async fn start(self: &Arc<Self>, replica: &Replica, relay: &str) -> Running {
-        self.start_under(replica, relay, relay).await
-    }
-
-    pub(super) async fn start_under(
-        self: &Arc<Self>,
-        replica: &Replica,
-        relay: &str,
-        lease: &str,
-    ) -> Running {
         let receiver = self.clone();
-        let guard = replica.acquire(lease).await;
+        let guard = replica.acquire(relay).await;
         with_client!(&replica.db, db => {
             let relay = db.topic::<Value>("orders").relay(relay).await.unwrap().at_once(AT_ONCE).timeout(HOUR);
             let worker = relay.run(guard.term().clone(), move |call| receiver.clone().answer(call));
