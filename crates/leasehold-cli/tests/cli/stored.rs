@@ -1,5 +1,6 @@
 //! What the releases have stored opens whole. `tests/stored/write.sh` has made the fixtures with their programs.
 
+mod deploys;
 mod failures;
 mod hints;
 mod pauses;
@@ -30,6 +31,8 @@ const WITH_SHARERS: &str = "cdfd798";
 const WITH_BARRIERS: &str = "b141436";
 /// It adds the failures of workers, and the labels by which waiters are woken.
 const WITH_FAILURES: &str = "402b3d5";
+/// It adds the order of a schedule's deploys, the rosters of crontabs, and the run of a Redis server.
+const WITH_DEPLOYS: &str = "762faac";
 const NOTED: &str = "noted {ä}%";
 const RESOURCE: &str = "disk:{ö}";
 const MIGRATE: &[&str] = &["doctor", "--migrate"];
@@ -119,7 +122,7 @@ fn assert_whole(url: &str, release: &str, store: &str) {
         let now = done(url, &["schedule", "history", "failing", "--json", "--stderr"]);
         assert_included(&now, &fixture(release, &format!("{store}.history.json")));
     }
-    if [WITH_SHARERS, WITH_BARRIERS, WITH_FAILURES].contains(&release) {
+    if [WITH_SHARERS, WITH_BARRIERS, WITH_FAILURES, WITH_DEPLOYS].contains(&release) {
         for (name, end) in [("shared-released", "released"), ("shared-expired", "expired")] {
             let printed = next(name);
             let (token, predecessor) = printed.trim().split_once(' ').unwrap();

@@ -1,7 +1,7 @@
 #!/bin/bash
 # Writes the fixtures of a release into the current directory: what its program has stored, and what it says of that.
 #   write.sh PROGRAM REDIS_ADDRESS POSTGRES_ADDRESS      both servers empty, the user of the latter `postgres`
-# Only the times of the expired leases are edited, so that they are over by every clock.
+# Only the times of the expired leases and of the deploys are edited, so that they are over by every clock.
 set -euo pipefail
 program=$1 redis=$2 postgres=$3 dir=$(mktemp -d)
 trap 'rm -r "$dir"' EXIT
@@ -16,6 +16,8 @@ has_pauses() { [[ $("$program" elect --help) == *--pause-after-crashes* ]]; }
 has_console() { "$program" ui --help &>/dev/null; }
 # The failures of workers and the labels of waiters came with no flag.
 has_failures() { printf '%s\n' 'leasehold 0.1.12' "$("$program" --version)" | sort --version-sort --check=quiet; }
+# The order of deploys and the rosters of crontabs came with the same release as this command.
+has_deploys() { "$program" feed --help &>/dev/null; }
 
 # Waits until the status of a name has this text.
 await() { until [[ $("$program" status "$1" --json) == *"$2"* ]]; do sleep 0.1; done; }
@@ -56,7 +58,8 @@ fill() {
     kill $! && wait $!
   fi
   sleep 4
-  "$program" status --json >"$1.status.json"
+  # An age is another at each look.
+  "$program" status --json | sed -E 's/,"tried_ms_ago":[0-9]+//' >"$1.status.json"
 }
 
 fill sqlite "sqlite:$dir/l.db"
@@ -180,6 +183,27 @@ if has_pauses; then
   "$program" status fatal --json >paused.status.json
   sqlite3 "$dir/paused.db" "SELECT collection, name, item, value FROM entry
     WHERE collection = 'lease' OR name LIKE 'suspects~%' ORDER BY 1, 2, 4" >paused.txt
+fi
+
+# A schedule whose job was changed and rolled back. Then the roster of a crontab's line.
+if has_deploys; then
+  export LEASEHOLD_STORE=sqlite:$dir/deploys.db
+  deploy() {
+    "$program" cron yearly --schedule '0 3 1 1 *' --tz UTC -- echo "$1" &
+    until [[ $(sqlite3 "$dir/deploys.db" "SELECT $2 FROM entry WHERE collection = 'schedule'") == 1 ]]; do sleep 0.1; done
+    kill $! && wait $!
+  }
+  "$program" run created -- true
+  deploy first "json_array_length(value, '$.deploys.known') = 1"
+  deploy second "json_array_length(value, '$.deploys.known') = 2"
+  deploy first "value -> '$.deploys.fallback' IS NOT NULL"
+  sqlite3 "$dir/deploys.db" "SELECT value FROM entry WHERE collection = 'schedule'" | sed -E 's/"20[0-9]{2}-[0-9-]{5}T/"2020-01-01T/g' >deploys.json
+
+  printf '%s\n' CRON_TZ=UTC DB=north '0 3 1 1 * true' >"$dir/crontab"
+  "$program" crontab "$dir/crontab" &
+  until sqlite3 "$dir/deploys.db" "SELECT collection, name, item, value FROM entry
+    WHERE name LIKE 'crontab~%' AND value ->> 'priority' = 1" | grep . >crontab.txt; do sleep 0.1; done
+  kill $(jobs -p) && wait
 fi
 
 fill redis "$redis"

@@ -54,13 +54,14 @@ use std::{
     process::{Command, Stdio},
 };
 
-/// The folders of the recordings: 0.1.4, 0.1.5, 0.1.6, 0.1.7, 0.1.8, and 0.1.12.
+/// The folders of the recordings: 0.1.4, 0.1.5, 0.1.6, 0.1.7, 0.1.8, 0.1.12, and 0.2.0.
 const WITHOUT_MESSAGES: &str = "dcc7307";
 const WITH_MESSAGES: &str = "7c64444";
 const WITH_HISTORIES: &str = "dd4909c";
 const WITH_BULK_SENDS: &str = "427325e";
 const WITH_KEPT_FIELDS: &str = "cdfd798";
 const WITH_FILTERS: &str = "402b3d5";
+const WITH_REVISION_3: &str = "762faac";
 const CHANGE_ROLE: &str = "released::role_of_change_program";
 const FIELDS_ROLE: &str = "released::role_of_fields_program";
 const HISTORY_ROLE: &str = "released::role_of_history_program";

@@ -25,6 +25,7 @@ fn the_schemas_of_all_releases_open_whole() {
         opens(WITH_SHARERS),
         opens(WITH_BARRIERS),
         opens(WITH_FAILURES),
+        opens(WITH_DEPLOYS),
         a_waiter_is_labelled_as_a_release_labelled_it(&server),
         a_waiter_that_polls_asks_for_a_long_turn_as_a_release_did(&server),
         layout_1_is_migrated_with_its_owner_grants_and_triggers(&server),

@@ -45,6 +45,19 @@ async fn layout_2_opens_whole_and_a_later_one_is_refused() {
 
 #[tokio::test]
 #[ignore = "needs Redis"]
+async fn the_run_that_a_release_has_recorded_shows_a_restart_and_its_own_run_opens_whole() {
+    let (_restarted, url) = stored(WITH_DEPLOYS).await;
+    refused(&url, &["run", "new", "--try", "--ttl=1h", "--", "true"], "restart");
+
+    let (server, url) = stored(WITH_DEPLOYS).await;
+    let info = server.cli(&["INFO", "server"]).text();
+    let run = info.lines().find_map(|line| line.strip_prefix("run_id:")).unwrap();
+    server.cli(&["SET", "leasehold:server", run.trim()]);
+    assert_whole(&url, WITH_DEPLOYS, "redis");
+}
+
+#[tokio::test]
+#[ignore = "needs Redis"]
 async fn layout_1_is_migrated_whole_and_closed_to_old_programs() {
     let (server, url) = stored(LAYOUT_1).await;
     refused(&url, &["status"], "leasehold doctor --migrate");

@@ -37,6 +37,7 @@ fn layout_2_opens_whole() {
         WITH_SHARERS,
         WITH_BARRIERS,
         WITH_FAILURES,
+        WITH_DEPLOYS,
     ] {
         let (_dir, _db, url) = stored(release);
         assert_whole(&url, release, "sqlite");
@@ -162,6 +163,8 @@ fn definitions_job_versions_starts_and_digests_are_announced_as_a_release_announ
         (WITH_HISTORY, "rosters.txt"),
         (WITH_JOB_VERSIONS, "rosters.txt"),
         (WITH_JOB_VERSIONS, "versions.txt"),
+        (WITH_DEPLOYS, "rosters.txt"),
+        (WITH_DEPLOYS, "versions.txt"),
     ];
     let recorded = files.map(|(release, file)| fixture(release, file)).concat();
     let find = "SELECT count(*) > 0 FROM entry WHERE collection = 'candidate' \

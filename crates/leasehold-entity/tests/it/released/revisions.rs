@@ -1,4 +1,4 @@
-//! A program works with the tables of its own release and of the last one. An installation on PostgreSQL replaces the functions of an
+//! A program works with the tables of its own revision and of the one before. An installation on PostgreSQL replaces the functions of an
 //! earlier revision, and never those of a later one.
 
 use super::{
@@ -39,7 +39,7 @@ fn assert_names_command<T>(result: Result<T, Error>) {
 }
 
 /// The command line opens these as they are, and an installation makes them current.
-async fn assert_last_release_is_usable_but_not_current(url: &str) {
+async fn assert_revision_2_is_usable_but_not_current(url: &str) {
     let admin = Admin::open(url, false).await.unwrap();
     assert!(admin.keys("cart", "", "", 9).await.unwrap().contains(&"ada".to_owned()));
     admin.need_upgraded_tables().await.unwrap_err();
@@ -48,7 +48,7 @@ async fn assert_last_release_is_usable_but_not_current(url: &str) {
 }
 
 #[tokio::test]
-async fn a_sqlite_file_older_than_the_last_release_is_refused_until_a_replica_has_opened_it() {
+async fn a_sqlite_file_older_than_revision_2_is_refused_until_a_replica_has_opened_it() {
     for release in [WITHOUT_MESSAGES, WITH_MESSAGES, WITH_HISTORIES] {
         let (_cluster, url) = sqlite_of(release);
         assert_names_command(Admin::open(&url, false).await);
@@ -56,11 +56,11 @@ async fn a_sqlite_file_older_than_the_last_release_is_refused_until_a_replica_ha
         Admin::open(&url, false).await.unwrap().need_upgraded_tables().await.unwrap();
     }
     let (_cluster, url) = sqlite_of(WITH_FILTERS);
-    assert_last_release_is_usable_but_not_current(&url).await;
+    assert_revision_2_is_usable_but_not_current(&url).await;
 }
 
 #[tokio::test]
-async fn postgres_tables_older_than_the_last_release_are_refused_until_they_are_migrated() {
+async fn postgres_tables_older_than_revision_2_are_refused_until_they_are_migrated() {
     let cluster = Cluster::postgres().await;
     cluster.sql("CREATE ROLE app LOGIN");
     let app = url_of(cluster.server(), "app");
@@ -75,11 +75,11 @@ async fn postgres_tables_older_than_the_last_release_are_refused_until_they_are_
         Admin::open(&app, false).await.unwrap().need_upgraded_tables().await.unwrap();
     }
     restore(&cluster, WITH_FILTERS);
-    assert_last_release_is_usable_but_not_current(&cluster.url()).await;
+    assert_revision_2_is_usable_but_not_current(&cluster.url()).await;
 }
 
 #[tokio::test]
-async fn a_running_replica_fails_clearly_on_restored_tables_that_are_too_old_and_works_on_those_of_the_last_release()
+async fn a_running_replica_fails_clearly_on_restored_tables_that_are_too_old_and_works_on_those_of_revision_2()
  {
     let cluster = Cluster::postgres().await;
     cluster.sql("CREATE ROLE app");

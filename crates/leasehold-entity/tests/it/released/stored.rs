@@ -1,7 +1,7 @@
 //! The databases of the releases open whole, each with the leases that it kept too.
 
 use super::{
-    Replica, WITH_BULK_SENDS, WITH_FILTERS, WITH_HISTORIES, WITH_KEPT_FIELDS, WITH_MESSAGES,
+    Replica, WITH_BULK_SENDS, WITH_FILTERS, WITH_HISTORIES, WITH_KEPT_FIELDS, WITH_MESSAGES, WITH_REVISION_3,
     WITHOUT_MESSAGES, fixture,
     stored_change::assert_bulk_sends_go_on,
     stored_fields::assert_kept_fields_are_read_and_written_alike,
@@ -102,7 +102,7 @@ async fn with_each_installation(release: &str, check: impl AsyncFn(&Cluster, &st
     };
     let app = url_of(server, "app");
 
-    if [WITH_BULK_SENDS, WITH_KEPT_FIELDS, WITH_FILTERS].contains(&release) {
+    if [WITH_BULK_SENDS, WITH_KEPT_FIELDS, WITH_FILTERS, WITH_REVISION_3].contains(&release) {
         restore();
         // A program that calls this at each start goes on working without the right to change the schema.
         Storage::install(&app).await.unwrap();
@@ -176,7 +176,7 @@ async fn assert_whole_with_kept_fields(cluster: &Cluster, url: &str, release: &s
 
 #[tokio::test]
 async fn a_sqlite_file_with_kept_fields_opens_whole() {
-    for release in [WITH_KEPT_FIELDS, WITH_FILTERS] {
+    for release in [WITH_KEPT_FIELDS, WITH_FILTERS, WITH_REVISION_3] {
         let (cluster, url) = sqlite_of(release);
         assert_whole_with_kept_fields(&cluster, &url, release).await;
     }
@@ -185,7 +185,7 @@ async fn a_sqlite_file_with_kept_fields_opens_whole() {
 #[tokio::test]
 #[ignore = "needs PostgreSQL"]
 async fn postgres_schemas_with_kept_fields_open_whole_as_they_are_and_after_an_installation() {
-    for release in [WITH_KEPT_FIELDS, WITH_FILTERS] {
+    for release in [WITH_KEPT_FIELDS, WITH_FILTERS, WITH_REVISION_3] {
         with_each_installation(release, async |cluster, url| {
             assert_whole_with_kept_fields(cluster, url, release).await;
         })

@@ -59,7 +59,7 @@ pub(super) async fn main() {
 }
 
 fn folder() -> &'static Path {
-    concat!(env!("CARGO_MANIFEST_DIR"), "/tests/stored/402b3d5/carts").as_ref()
+    concat!(env!("CARGO_MANIFEST_DIR"), "/tests/stored/762faac/carts").as_ref()
 }
 
 #[tokio::test]

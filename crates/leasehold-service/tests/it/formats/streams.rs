@@ -204,7 +204,7 @@ pub(super) async fn main() {
 }
 
 fn folder() -> &'static Path {
-    concat!(env!("CARGO_MANIFEST_DIR"), "/tests/stored/402b3d5").as_ref()
+    concat!(env!("CARGO_MANIFEST_DIR"), "/tests/stored/762faac").as_ref()
 }
 
 fn fixture(file: &str) -> String {

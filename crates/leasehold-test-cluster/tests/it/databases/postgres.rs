@@ -6,7 +6,7 @@ use leasehold_test_cluster::extension::Template;
 use leasehold_testkit::postgres::{Postgres, PostgresServer};
 use tokio::runtime::{Builder, Runtime};
 
-const LAST_RELEASE: &str = include_str!("../../../../leasehold-entity/tests/stored/402b3d5/postgres.sql");
+const LAST_RELEASE: &str = include_str!("../../../../leasehold-entity/tests/stored/762faac/postgres.sql");
 /// The dump grants rights to this role.
 const ROLE: &str = "DO $$ BEGIN CREATE ROLE app; EXCEPTION WHEN duplicate_object THEN END $$";
 /// The dump also has rows, and the tables of leases.
