@@ -17,6 +17,7 @@
 
 mod cluster;
 mod flavour;
+mod renamed;
 mod resp;
 mod sentinel;
 
@@ -46,6 +47,8 @@ pub struct Redis {
     /// Whether the server runs as a sentinel, and so holds no data.
     is_sentinel: bool,
     is_cluster_node: bool,
+    /// A word of the program, and what replaces it.
+    renaming: Option<[&'static str; 2]>,
 }
 
 impl Redis {
@@ -59,6 +62,15 @@ impl Redis {
     #[must_use]
     pub const fn flavour(mut self, flavour: Flavour) -> Self {
         self.flavour = flavour;
+        self
+    }
+
+    /// Runs a copy of the program in which the word `from` is replaced, to imitate a service that has another
+    /// name for a policy or a field. Both words must have the same length, and no special characters.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn renaming(mut self, from: &'static str, to: &'static str) -> Self {
+        self.renaming = Some([from, to]);
         self
     }
 
@@ -134,10 +146,15 @@ impl Redis {
         let tls = self.tls;
         let password = self.password.clone();
         let ready = Ready::Line(if self.is_sentinel { "+monitor" } else { "Ready to accept connections" });
-        let recipe =
-            Recipe::new(self.flavour.program(), ready, move |dir, port| self.prepare_args(dir, port));
+        let mut program = self.flavour.program();
+        let mut program_dir = None;
+        if let Some([from, to]) = self.renaming {
+            let dir = program_dir.insert(tempfile::tempdir()?);
+            program = renamed::copy_program(&program, dir.path(), from, to)?;
+        }
+        let recipe = Recipe::new(program, ready, move |dir, port| self.prepare_args(dir, port));
         let server = Server::start(recipe).await?;
-        Ok(RedisServer { server, has_socket, tls, password })
+        Ok(RedisServer { server, has_socket, tls, password, _program_dir: program_dir })
     }
 
     /// Writes `redis.conf` into `dir`, and returns the server's arguments. An existing file is kept, so later
@@ -201,6 +218,8 @@ pub struct RedisServer {
     has_socket: bool,
     tls: bool,
     password: Option<String>,
+    /// The folder of a program that was [changed](Redis::renaming).
+    _program_dir: Option<tempfile::TempDir>,
 }
 
 impl RedisServer {

@@ -39,7 +39,18 @@ impl Cluster {
     /// # Panics
     /// If the nodes do not find each other within [`PATIENCE`](crate::steps::PATIENCE).
     pub async fn start() -> Result<Self, StartError> {
-        Self::start_with(None).await
+        Self::start_as(Redis::new()).await
+    }
+
+    /// Like [`Self::start`], but each node has the settings of `node`.
+    ///
+    /// # Errors
+    /// [`StartError`] if a node did not start.
+    ///
+    /// # Panics
+    /// As [`Self::start`].
+    pub async fn start_as(node: Redis) -> Result<Self, StartError> {
+        Self::start_with(node, None).await
     }
 
     /// Starts a Cluster with TLS among its nodes and for clients with a certificate. The plain ports remain,
@@ -53,13 +64,13 @@ impl Cluster {
     pub async fn start_with_tls() -> Result<Self, StartError> {
         let dir = tempfile::tempdir()?;
         Certificates::in_dir(dir.path()).generate();
-        Self::start_with(Some(Tls { dir, ports: Vec::new() })).await
+        Self::start_with(Redis::new(), Some(Tls { dir, ports: Vec::new() })).await
     }
 
-    async fn start_with(mut tls: Option<Tls>) -> Result<Self, StartError> {
+    async fn start_with(settings: Redis, mut tls: Option<Tls>) -> Result<Self, StartError> {
         let mut nodes = Vec::new();
         for _ in 0..INITIAL_NODES {
-            let mut node = Redis::new().cluster_node();
+            let mut node = settings.clone().cluster_node();
             if let Some(tls) = &mut tls {
                 let port = free_port()?;
                 tls.ports.push(port);
