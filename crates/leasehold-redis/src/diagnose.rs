@@ -17,7 +17,7 @@ const ECHO_TIMEOUT: Duration = Duration::from_secs(3);
 /// An idle timeout below this is reported, because connections may be closed between two renewals.
 const MIN_IDLE_TIMEOUT_SECS: f64 = 60.0;
 
-type Settings = HashMap<String, String>;
+pub(crate) type Settings = HashMap<String, String>;
 
 /// The state and settings of one server.
 struct Server {
@@ -110,8 +110,13 @@ pub(crate) async fn at_opening(client: &Client, store: &str) -> (Opening, bool) 
         let policy = server.setting("maxmemory-policy").or_else(|| info("maxmemory_policy"));
         Run::evicting_policy(policy, server.setting("maxmemory").or_else(|| info("maxmemory")))
     };
+    let run = |server: &Server| {
+        let mut run = Run::read(server.info.as_ref().ok()?, sent_at)?;
+        run.durability = server.durability();
+        Some(run)
+    };
     let opening = Opening {
-        runs: servers.iter().filter_map(|server| Run::read(server.info.as_ref().ok()?, sent_at)).collect(),
+        runs: servers.iter().filter_map(run).collect(),
         durability: servers.iter().map(Server::durability).min_by_key(strength).unwrap_or(Durability::Server),
         is_denied: servers.iter().any(is_denied),
         evicting_policy: servers.iter().find_map(evicting_policy),
@@ -184,14 +189,19 @@ impl Server {
         self.settings.as_ref().ok()?.get(name).map(String::as_str)
     }
 
-    /// Returns which failures the server's data survives. Assumes the worst for an unknown setting.
     fn durability(&self) -> Durability {
-        let pauses_syncs = self.setting("no-appendfsync-on-rewrite") == Some("yes");
-        match (self.setting("appendonly"), self.setting("appendfsync")) {
-            (Some("yes"), Some("always")) if !pauses_syncs => Durability::PowerLoss,
-            (Some("yes"), _) => Durability::ProcessCrash,
-            _ => Durability::Server,
-        }
+        self.settings.as_ref().map_or(Durability::Server, durability)
+    }
+}
+
+/// Returns which failures the data of a server with these settings survives. Assumes the worst for an unknown one.
+pub(crate) fn durability(settings: &Settings) -> Durability {
+    let setting = |name: &str| settings.get(name).map(String::as_str);
+    let pauses_syncs = setting("no-appendfsync-on-rewrite") == Some("yes");
+    match (setting("appendonly"), setting("appendfsync")) {
+        (Some("yes"), Some("always")) if !pauses_syncs => Durability::PowerLoss,
+        (Some("yes"), _) => Durability::ProcessCrash,
+        _ => Durability::Server,
     }
 }
 
@@ -229,7 +239,7 @@ fn check_eviction(properties: &ServerProperties<'_>, findings: &mut Vec<Finding>
              limit, the server may evict candidates and messages, which delays handoffs."
         );
         findings.push(Finding { severity: Severity::Info, code: "eviction", text });
-    } else if policy != "noeviction" {
+    } else if Run::evicting_policy(Some(policy), None).is_some() {
         let has_memory_limit = properties.get("maxmemory") != Some("0");
         let severity = if has_memory_limit { Severity::Danger } else { Severity::Warning };
         let mut text = format!(
@@ -321,6 +331,8 @@ fn not_allowed_finding(command: &str) -> Finding {
     );
     if command == "INFO" {
         text += " A restart that loses leases goes unnoticed. Give it +info.";
+    } else {
+        text += " So no lease is granted for a ttl after a restart. If appendfsync is always, +config|get spares that wait.";
     }
     Finding { severity: Severity::Info, code: "not-allowed-to-look", text }
 }
@@ -334,7 +346,7 @@ fn unreachable_finding(error: &DriverError, store: &str) -> Finding {
 }
 
 /// Whether the server refused a command or does not know it. Managed servers often have no `CONFIG`.
-const fn is_denied_or_unsupported(error: &DriverError) -> bool {
+pub(crate) const fn is_denied_or_unsupported(error: &DriverError) -> bool {
     !error.is_unknown() && matches!(error.kind(), StoreErrorKind::Denied | StoreErrorKind::Other)
 }
 

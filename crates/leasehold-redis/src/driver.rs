@@ -8,7 +8,7 @@
 //! keys of one lease, so the client *probes* for shards before it combines the entries of several leases.
 //!
 //! This file reads and lists entries. `swap` changes them, `head` serves sleeping waiters, `layout`
-//! checks and migrates their layout, and `restarts` leaves evidence of the server's restarts.
+//! checks and migrates their layout, and `restarts` gathers and leaves evidence of the server's restarts.
 
 mod head;
 mod layout;
@@ -27,7 +27,7 @@ use crate::{
     script::{GET, LIST, READ_SECOND_KEY, Request},
     session::Session,
     subscription::RedisSubscription,
-    trust::{Opening, Trust},
+    trust::{Opening, Recorded, Trust},
 };
 use futures_util::future::{join_all, join3};
 use leasehold_core::{
@@ -39,7 +39,6 @@ use leasehold_core::{
     format,
 };
 use redis::{Cmd, FromRedisValue, RedisError, Value};
-use restarts::Recorded;
 use std::{
     collections::BTreeMap,
     fmt,
@@ -137,7 +136,7 @@ impl RedisDriver {
             client,
             address,
             capabilities,
-            trust: Trust::new(Opening::default(), None),
+            trust: Trust::new(Opening::default(), Recorded::Unknown),
             is_migrated: false,
             may_publish,
         })
@@ -527,15 +526,14 @@ impl Connect for RedisDriver {
         let mut driver = Self::open(config).await?;
         // The layout is asked for first, because a proxy may close the connection at `INFO` or `CONFIG`.
         let inspecting = diagnose::at_opening(&driver.client, &driver.address);
-        let (is_migrated, recorded, (opening, takes_snapshots)) =
+        let (is_migrated, mut recorded, (opening, takes_snapshots)) =
             Box::pin(join3(driver.check_layout(), driver.recorded_run(), inspecting)).await;
         driver.is_migrated = is_migrated?;
         driver.capabilities.durability = opening.durability;
         if let (Recorded::Absent, [run]) = (&recorded, &opening.runs[..]) {
-            Box::pin(driver.record_first_run(run, takes_snapshots)).await;
+            recorded = Box::pin(driver.record_first_run(run, takes_snapshots)).await;
         }
-        let recorded_run = if let Recorded::Run(id) = &recorded { Some(id.as_str()) } else { None };
-        driver.trust = Trust::new(opening, recorded_run);
+        driver.trust = Trust::new(opening, recorded);
         Ok(driver)
     }
 }

@@ -37,19 +37,38 @@
 //! * Every call ends by its caller's deadline.
 //!
 //! # Eviction
-//! A server with a memory limit and an `allkeys-*` policy grants no lease, and accepts no token of `leasehold
-//! fence check`. The error is `Config` if that has been so since the store was opened, which ends an election.
-//! Otherwise it is `NotWriting`, and candidates wait for the repair. Reads, renewals and releases go on. In a
-//! Cluster, this concerns only the leases of that server.
+//! A server with a memory limit grants no lease, and accepts no token of `leasehold fence check`, unless its
+//! policy is `noeviction` or `volatile-*`. The error is `Config` if that has been so since the store was opened,
+//! which ends an election. Otherwise it is `NotWriting`, and candidates wait for the repair. Reads, renewals and
+//! releases go on. In a Cluster, this concerns only the leases of that server.
 //!
 //! The `volatile-*` policies evict only waiters and messages, which delays handoffs.
 //!
 //! # Restarts
 //! After a restart that may have lost writes, a grant fails with `Restarted` until the server has run for the
 //! lease's ttl, and up to a second more. That ttl is the longest of the request's, the last stored term's, and
-//! any that this process has seen and that may still be in use. The last two are rounded up to two digits. An
-//! append-only file is trusted if it has `appendfsync always`, or if `CONFIG GET` is not allowed. Nothing is
-//! noticed without `INFO`. If only scripts cannot read it, the server is checked once, when the store is opened.
+//! any that this process has seen and that may still be in use. The last two are rounded up to two digits.
+//!
+//! A server that has restarted is spared the wait in two cases:
+//!
+//! * It has completed a sync with a primary.
+//! * It has loaded an append-only file that it has not yet rewritten, and `CONFIG GET` shows `appendfsync always`.
+//!   A process that knew the server before the restart must have seen that setting then, too.
+//!
+//! A process waits even then if the key `server` has changed since it last looked, or if it is still waiting
+//! after an earlier restart.
+//!
+//! A new process knows only what the server shows, so it does not wait in these cases:
+//!
+//! * The server has come back empty, and no process that knew it has asked for a lease since. In a Cluster, no
+//!   process leaves such a warning.
+//! * A node of a Cluster has loaded no keys from a snapshot, and has rewritten its append-only file since.
+//! * A server with `appendfsync always` has lost data, and has then restarted once more. Or it has got that
+//!   setting only with the restart, or from `CONFIG SET` since.
+//!
+//! Nothing is noticed without `INFO`. If only scripts cannot call it, as on Redis Cloud and Redis Software, each
+//! grant and each change of a schedule costs one more request, which reads it. A grant that the server should not
+//! have made is then undone before the caller learns of it, but watchers may see it.
 //!
 //! The wait does not bring lost writes back. A resource's highest token, the lock of `leasehold fence check` or
 //! the pause of a schedule may be gone.
@@ -63,6 +82,7 @@
 //! * `+scan` reveals the names of all keys on the server. It is needed only by `leasehold prune --retired`,
 //!   by [`migrate`], for listings on a sharded Redis, and to remove the highest tokens that resources have
 //!   recorded for forgotten names.
+//! * Without `+config|get`, a restart is followed by a wait even with `appendfsync always`.
 //! * `+bgsave` is used once for each prefix, and only if the server has snapshots but no append-only file.
 //! * With Sentinel, keep `+wait` even if the URL has no `wait` parameter, because the driver asks the
 //!   replicas when too few sentinels respond.

@@ -4,6 +4,7 @@ mod batch;
 
 pub(crate) use batch::Combined;
 
+use crate::names::slot;
 use redis::{Arg, Cmd, RedisWrite, ToRedisArgs};
 use std::{io::Write, sync::LazyLock, time::Duration};
 
@@ -125,6 +126,7 @@ impl Script {
             deletes: false,
             may_write,
             doubt_after: None,
+            slot: None,
         }
     }
 }
@@ -146,6 +148,8 @@ pub(crate) struct Request {
     /// How long to wait for an answer before the client suspects that the connection is dead. Set for lease
     /// renewals.
     pub(crate) doubt_after: Option<Duration>,
+    /// In a Cluster, the slot whose server gets a command that has no key.
+    pub(crate) slot: Option<u16>,
 }
 
 impl From<&mut Cmd> for Request {
@@ -159,11 +163,17 @@ impl From<&mut Cmd> for Request {
             deletes: false,
             may_write: false,
             doubt_after: None,
+            slot: None,
         }
     }
 }
 
 impl Request {
+    /// Directs a command without a key to the server that has `key`.
+    pub(crate) fn at_server_of(self, key: &str) -> Self {
+        Self { slot: Some(slot(key.as_bytes())), ..self }
+    }
+
     pub(crate) fn arg(&mut self, arg: impl ToRedisArgs) -> &mut Self {
         self.cmd.arg(arg);
         self

@@ -4,7 +4,6 @@
 //! are turned off: it would also repeat requests that may have been carried out, and report only the last
 //! answer. This module retries only requests that were certainly not executed.
 
-use crate::names::slot;
 use leasehold_core::backoff::doubled;
 use redis::{
     Cmd, ErrorKind, Pipeline, RedisError, ServerErrorKind, Value,
@@ -83,16 +82,23 @@ pub(super) async fn execute(cluster: &mut Cluster, cmd: &Cmd) -> Result<Value, R
     answer.map_err(map_redirect_error)
 }
 
-/// Sends several commands to the server that has the slot of a key. The whole pipeline is retried if its
+/// Sends a command without a key to the server that has a slot.
+pub(super) async fn execute_at(cluster: &mut Cluster, cmd: &Cmd, slot: u16) -> Result<Value, RedisError> {
+    let mut pipeline = Pipeline::with_capacity(1);
+    pipeline.add_command(cmd.clone());
+    execute_pipeline(cluster, &pipeline, slot).await?.pop().unwrap_or(Value::Nil).extract_error()
+}
+
+/// Sends several commands to the server that has a slot. The whole pipeline is retried if its
 /// first command was certainly not carried out, so the other commands must be safe to repeat, as `WAIT` is.
 pub(super) async fn execute_pipeline(
     cluster: &mut Cluster,
     pipeline: &Pipeline,
-    key: &[u8],
+    slot: u16,
 ) -> Result<Vec<Value>, RedisError> {
     let mut retries = 0;
     loop {
-        let server = SingleNodeRoutingInfo::SpecificNode(Route::new(slot(key), SlotAddr::Master));
+        let server = SingleNodeRoutingInfo::SpecificNode(Route::new(slot, SlotAddr::Master));
         let answers = cluster.send_to(server, pipeline.clone()).await;
         let error = match &answers {
             Ok(answers) => answers.first().cloned().unwrap_or(Value::Nil).extract_error().err(),

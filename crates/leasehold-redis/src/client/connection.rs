@@ -4,7 +4,7 @@ use super::{
     cluster::{self, Cluster},
     uploads::Uploads,
 };
-use crate::{config::Wait, script::Request};
+use crate::{config::Wait, names::slot, script::Request};
 use leasehold_core::{
     Moment,
     driver::{DriverError, address::Host, link::Limits},
@@ -78,6 +78,9 @@ impl Connection {
     /// Sends a request. If the server does not have the script, resends the request with the script's source
     /// instead of its hash, unless another caller's source is already on its way.
     pub(crate) async fn execute(&mut self, request: &Request) -> Result<Value, RedisError> {
+        if let (Self::Cluster(connection), Some(slot)) = (&mut *self, request.slot) {
+            return Box::pin(cluster::execute_at(connection, &request.cmd, slot)).await;
+        }
         let mut answer = self.send(&request.cmd).await;
         if !lacks_script(&answer) {
             return answer;
@@ -125,7 +128,7 @@ impl Connection {
                 connection.send_packed_commands(&pipeline, 0, pipeline.len()).await?
             }
             Self::Cluster(connection) => {
-                cluster::execute_pipeline(connection, &pipeline, request.first_key()).await?
+                cluster::execute_pipeline(connection, &pipeline, slot(request.first_key())).await?
             }
         };
 

@@ -12,7 +12,7 @@ use crate::{
     entry::{self, ID_LEN, NONE, StoredEntry},
     error::{describe_error, failure},
     script::{EXTEND, FIELD, Request, SWAP},
-    trust::{Guard, Need, Run},
+    trust::{Checker, Guard, Need, Run},
     ttls,
 };
 use leasehold_core::{
@@ -57,7 +57,15 @@ impl RedisDriver {
         for _ in 0..MAX_SENDS {
             let guard = need.map(|need| self.guard(need)).transpose();
             let guard = guard.map_err(|kind| DriverError::refused(kind).with_unknown(is_repeated))?;
-            let guard_text = guard.as_ref().map_or("", |guard| &guard.text);
+            let driver_guard = guard.as_ref().filter(|guard| guard.checker == Checker::Driver);
+            // A write to a ledger cannot be undone, so the server is checked before it.
+            if let (Some(guard), Some(Need::Ledger)) = (driver_guard, need) {
+                let result = Box::pin(self.check_run(swap, Need::Ledger, guard)).await;
+                if let Some(conflict) = conflict_unless_repeated(result, is_repeated)? {
+                    return Ok(conflict);
+                }
+            }
+            let guard_text = guard.as_ref().map_or("", Guard::argument);
             let mut request = self.string_request(swap, &version, [session, guard_text], wait.is_some());
             if swap.key.collection == Collection::Lease && !swap.confirmed && swap.ttl.is_some() {
                 // This write may renew a lease with several holders. `swap.ttl` is the longest ttl among them,
@@ -82,10 +90,8 @@ impl RedisDriver {
             let (server_time, mut replies) = self.split_time(answer.value, sent_at)?;
             // The script returns the word `run` and the server's `INFO` if the guard has not allowed the write.
             if let (Some(need), [_, info]) = (need, &replies[..]) {
-                let result = Box::pin(self.on_distrusted_run(swap, need, info, sent_at)).await;
-                match result.map_err(|error| error.with_unknown(is_repeated))? {
-                    // The first try may have been written, which a conflict would deny.
-                    Some(_) if is_repeated => return Err(DriverError::unknown(StoreErrorKind::Unreachable)),
+                let result = Box::pin(self.on_distrust_of_script(swap, need, info, sent_at)).await;
+                match conflict_unless_repeated(result, is_repeated)? {
                     Some(conflict) => return Ok(conflict),
                     None => continue,
                 }
@@ -93,13 +99,23 @@ impl RedisDriver {
             // The script returns the current entry only if the condition has failed.
             if let Some(reply) = replies.pop() {
                 let entry = self.parse_entry(&swap.key, reply, server_time);
-                return resolve_conflict(entry, version, is_repeated, answer.relies_on_wait);
+                return match resolve_conflict(entry, version, is_repeated, answer.relies_on_wait)? {
+                    Swapped::Done(version) => {
+                        Ok(match self.refusal_after_write(swap, need, driver_guard).await {
+                            Some(kind) => Swapped::Unconfirmed(version, kind),
+                            None => Swapped::Done(version),
+                        })
+                    }
+                    other => Ok(other),
+                };
             }
 
             if let Some(guard) = &guard {
                 self.trust.on_accepted(guard, server_time.time);
             }
-            if let Some(kind) = replication_failure {
+            if let Some(kind) =
+                self.refusal_after_write(swap, need, driver_guard).await.or(replication_failure)
+            {
                 return Ok(Swapped::Unconfirmed(version, kind));
             }
             if matches!(need, Some(Need::Grant(_))) {
@@ -134,9 +150,8 @@ impl RedisDriver {
         self.trust.guard(need, is_known.then(|| self.client.is_one_server()))
     }
 
-    /// Learns from the `INFO` of a server that has not accepted a guard. Returns the result of the swap, or
-    /// `None` if it can be sent again.
-    async fn on_distrusted_run(
+    /// Handles the `INFO` with which a script has refused a guard. It is empty if scripts cannot read it.
+    async fn on_distrust_of_script(
         &self,
         swap: &Swap,
         need: Need,
@@ -145,13 +160,49 @@ impl RedisDriver {
     ) -> Result<Option<Swapped>, DriverError> {
         let info = parse_info(&String::from_redis_value_ref(info).unwrap_or_default());
         let Some(run) = Run::read(&info, sent_at) else {
-            self.trust.on_hidden();
+            self.trust.leave_checks_to(Checker::Driver);
             return Ok(None);
         };
-        let id = run.id.clone();
-        if self.trust.learn(run) {
-            self.record_restart().await;
+        self.on_distrusted_run(swap, need, run).await
+    }
+
+    /// Checks the server in the place of a script.
+    async fn check_run(
+        &self,
+        swap: &Swap,
+        need: Need,
+        guard: &Guard,
+    ) -> Result<Option<Swapped>, DriverError> {
+        match self.distrusted_run(guard, &swap.key).await? {
+            Some(run) => self.on_distrusted_run(swap, need, run).await,
+            None => Ok(None),
         }
+    }
+
+    /// Returns why a grant or a mark that no script has checked must not count, if that is so. The check comes
+    /// after the write, because one before it would miss a restart in between.
+    async fn refusal_after_write(
+        &self,
+        swap: &Swap,
+        need: Option<Need>,
+        driver_guard: Option<&Guard>,
+    ) -> Option<StoreErrorKind> {
+        let (Some(need @ (Need::Grant(_) | Need::Mark)), Some(guard)) = (need, driver_guard) else {
+            return None;
+        };
+        let error = Box::pin(self.check_run(swap, need, guard)).await.err()?;
+        Some(error.kind().clone())
+    }
+
+    /// Learns a run that a guard does not accept. Returns the result of the swap, or `None` if it may go on.
+    async fn on_distrusted_run(
+        &self,
+        swap: &Swap,
+        need: Need,
+        run: Run,
+    ) -> Result<Option<Swapped>, DriverError> {
+        let id = run.id.clone();
+        self.learn_run(run, &swap.key).await;
         if let Some(kind) = self.trust.refusal(&id, need) {
             return Err(kind.into());
         }
@@ -405,6 +456,18 @@ fn last_ttl(swap: &Swap) -> Duration {
     match &swap.condition {
         Condition::Unchanged { version, .. } => ttls::stamped(version),
         Condition::Always | Condition::Absent => Duration::ZERO,
+    }
+}
+
+/// Adapts the result of a check of the server to a swap whose first try may have been written, which a conflict
+/// would deny.
+fn conflict_unless_repeated(
+    result: Result<Option<Swapped>, DriverError>,
+    is_repeated: bool,
+) -> Result<Option<Swapped>, DriverError> {
+    match result.map_err(|error| error.with_unknown(is_repeated))? {
+        Some(_) if is_repeated => Err(DriverError::unknown(StoreErrorKind::Unreachable)),
+        conflict => Ok(conflict),
     }
 }
 

@@ -13,7 +13,8 @@ local function distrust(guard)
     local server = pcall('INFO', 'server')
     local run = type(server) == 'string' and string.match(server, '\nrun_id:(%w+)')
     local memory = run and pcall('INFO', 'memory')
-    local evicts = type(memory) == 'string' and find(memory, '\nmaxmemory_policy:allkeys', 1, true)
+    local policy = type(memory) == 'string' and string.match(memory, '\nmaxmemory_policy:(%S+)')
+    local evicts = policy and policy ~= 'noeviction' and sub(policy, 1, 9) ~= 'volatile-'
       and not find(memory, '\nmaxmemory:0\r', 1, true)
     tag = run and sub(run, 1, 8) .. (evicts and '!' or '.') or false
   end

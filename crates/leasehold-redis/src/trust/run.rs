@@ -12,18 +12,37 @@ const SECOND: Duration = Duration::from_secs(1);
 pub(crate) struct Run {
     pub(crate) id: String,
     pub(super) port: Option<String>,
-    /// When the answer was read. The start itself may precede the origin of this host's clock.
-    read_at: Moment,
-    /// The bounds of its age at that time. The server reports whole seconds.
-    min_age: Duration,
+    pub(super) start: Start,
+    /// The upper bound of its age when the answer was read.
     pub(super) max_age: Duration,
+    /// Whether `INFO` names a policy at all.
+    pub(super) shows_policy: bool,
     /// The policy, if the server may evict keys without an expiry.
     pub(super) evicting_policy: Option<String>,
     /// Whether it has loaded keys from a snapshot. Redis 6.2 does not say.
     pub(super) has_loaded_keys: bool,
     pub(crate) has_log: bool,
+    /// Whether it has found a log at its start. The first rewrite of the log erases that evidence.
+    pub(super) has_loaded_log: bool,
     /// Whether its data came from a primary, and not from its own disk.
-    has_been_replica: bool,
+    pub(super) has_synced_with_primary: bool,
+    /// What its settings promise. `INFO` does not show them, so this is the weakest until they are read.
+    pub(crate) durability: Durability,
+}
+
+/// When a run began. That may precede the origin of this host's clock, so it is kept as an age.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Start {
+    read_at: Moment,
+    /// The lower bound of the age at that time. The server reports whole seconds.
+    min_age: Duration,
+}
+
+impl Start {
+    /// Returns for how long the server has run at least.
+    pub(super) const fn age(self, now: Moment) -> Duration {
+        self.min_age.saturating_add(now.since(self.read_at))
+    }
 }
 
 impl Run {
@@ -36,38 +55,37 @@ impl Run {
         // The uptime is the difference of two times in whole seconds. It is negative if the clock was set back.
         let uptime = Duration::from_secs(number("uptime_in_seconds").unwrap_or(0));
         let fraction = Duration::from_micros(number("server_time_usec").unwrap_or(0) % 1_000_000);
-        // A primary that loads a snapshot also has a second offset, but has received nothing as a replica.
-        let was_promoted =
-            number("second_repl_offset").is_some() && number("total_net_repl_input_bytes") != Some(0);
+        // A promotion leaves a second offset, whether or not the replica has ever reached its primary.
+        let has_been_replica = text("role") == Some("slave") || number("second_repl_offset").is_some();
+        // A replica gets its backlog when its first sync is complete. Since Redis 7, a primary that loads a
+        // snapshot gets a backlog and a second offset too, but counts no bytes. Redis 6.2 has no such count.
+        let has_received_data =
+            text("repl_backlog_active") == Some("1") && number("total_net_repl_input_bytes") != Some(0);
+        // A log that the server has created at its start counts as empty until it is rewritten.
+        let has_loaded_log = number("aof_base_size").is_some_and(|size| size > 0)
+            && text("aof_last_rewrite_time_sec") == Some("-1");
         let read_at = BootClock.now();
         Some(Self {
             id: id.to_owned(),
             port: text("tcp_port").map(str::to_owned),
-            read_at,
-            min_age: uptime.saturating_add(fraction).saturating_sub(SECOND),
+            start: Start { read_at, min_age: uptime.saturating_add(fraction).saturating_sub(SECOND) },
             max_age: uptime.saturating_add(SECOND + read_at.since(sent_at)),
+            shows_policy: text("maxmemory_policy").is_some(),
             evicting_policy: Self::evicting_policy(text("maxmemory_policy"), text("maxmemory")),
             has_loaded_keys: number("rdb_last_load_keys_loaded").is_some_and(|count| count > 0),
             has_log: text("aof_enabled") == Some("1"),
-            has_been_replica: was_promoted || text("role") == Some("slave"),
+            has_loaded_log,
+            has_synced_with_primary: has_been_replica && has_received_data,
+            durability: Durability::Server,
         })
     }
 
-    /// Returns for how long the server has run at least.
-    pub(super) const fn age(&self, now: Moment) -> Duration {
-        self.min_age.saturating_add(now.since(self.read_at))
-    }
-
-    /// Returns the policy if it evicts keys without an expiry. A managed service may hide its limit.
+    /// Returns the policy unless it is known to keep keys without an expiry, because a managed service may have
+    /// its own names for policies. It may also hide its limit. `scripts/run.lua` has the same rule.
     pub(crate) fn evicting_policy(policy: Option<&str>, limit: Option<&str>) -> Option<String> {
         let policy = policy?;
-        (policy.starts_with("allkeys") && limit != Some("0")).then(|| policy.to_owned())
-    }
-
-    /// Whether a crash before this run may have undone confirmed writes. `durability` is that of the settings.
-    /// If those are hidden, an append-only file is taken to be complete.
-    pub(super) fn loses_in_a_crash(&self, durability: Durability) -> bool {
-        !self.has_been_replica && (!self.has_log || durability == Durability::ProcessCrash)
+        let keeps_keys = policy.is_empty() || policy == "noeviction" || policy.starts_with("volatile-");
+        (!keeps_keys && limit != Some("0")).then(|| policy.to_owned())
     }
 
     /// Appends the tag that `scripts/run.lua` computes for this run.

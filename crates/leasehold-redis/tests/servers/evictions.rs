@@ -40,6 +40,26 @@ async fn an_evicting_server_is_refused_and_can_still_be_read() {
     }
 }
 
+/// Upstash calls its policy `optimistic-volatile`.
+#[tokio::test]
+async fn a_policy_with_a_foreign_name_is_refused() {
+    let server = Redis::new().renaming("allkeys-random", "other-volatile").start().await.unwrap();
+    let running = open(&server.url()).await;
+    evict(&server, "other-volatile");
+    assert!(refusal(&running, "job").await.to_string().contains("other-volatile"));
+    refusal(&open(&server.url()).await, "job").await;
+    server.cli(&["ACL", "SETUSER", "default", "-info"]);
+    refusal(&open(&server.url()).await, "job").await;
+}
+
+#[tokio::test]
+async fn a_policy_that_only_the_settings_show_is_refused() {
+    let server = Redis::new().renaming("maxmemory_policy:", "maxmemory_hidden:").start().await.unwrap();
+    round(&open(&server.url()).await, "job").await;
+    evict(&server, "allkeys-lru");
+    refusal(&open(&server.url()).await, "job").await;
+}
+
 #[tokio::test]
 async fn a_server_that_evicts_no_lease_or_hides_its_settings_works() {
     let server = Redis::new().config("maxmemory-policy", "allkeys-lru").start().await.unwrap();

@@ -1,5 +1,8 @@
 //! A server that may have lost leases in a restart grants none until they have expired: invariant I1.
 
+mod blind;
+mod evidence;
+
 use crate::common::{
     eventually, keep, numbered, open, poll, refused, release, request, round, settle, win, won,
 };
@@ -10,7 +13,11 @@ use leasehold_redis::RedisStore;
 use leasehold_testkit::redis::{Cluster, Flavour, Redis, RedisServer, Sentinels};
 use std::time::Duration;
 
-crate::common::on_each_version!(a_new_process_waits_after_a_crash_of_a_stock_server);
+crate::common::on_each_version!(
+    a_new_process_waits_after_a_crash_of_a_stock_server,
+    a_replica_that_takes_over_does_not_wait,
+    only_a_log_that_is_synced_at_each_write_spares_the_wait,
+);
 
 const SHORT_TTL: Duration = Duration::from_secs(1);
 
@@ -130,11 +137,10 @@ async fn a_restart_that_only_scripts_cannot_see_is_waited_for() {
     settle(&store, &short("short")).await;
 }
 
-#[tokio::test]
-async fn a_replica_that_takes_over_does_not_wait() {
-    let mut primary = Redis::new().start().await.unwrap();
+async fn a_replica_that_takes_over_does_not_wait(flavour: Flavour) {
+    let mut primary = Redis::new().flavour(flavour).start().await.unwrap();
     round(&open(&primary.url()).await, "job").await;
-    let replica = Redis::new().replica_of(&primary).start().await.unwrap();
+    let replica = Redis::new().flavour(flavour).replica_of(&primary).start().await.unwrap();
     let is_in_sync = async || replica.cli(&["INFO", "replication"]).text().contains("link_status:up");
     eventually("the replica has the data", is_in_sync).await;
     primary.kill().await;
@@ -154,10 +160,9 @@ async fn a_holder_keeps_a_lease_that_was_saved() {
     release(&store, &claim).await;
 }
 
-#[tokio::test]
-async fn only_a_log_that_is_synced_at_each_write_spares_the_wait() {
+async fn only_a_log_that_is_synced_at_each_write_spares_the_wait(flavour: Flavour) {
     for sync in ["always", "everysec"] {
-        let mut server = Redis::new().appendonly(sync).start().await.unwrap();
+        let mut server = Redis::new().flavour(flavour).appendonly(sync).start().await.unwrap();
         let old = open(&server.url()).await;
         round(&old, "job").await;
         // Beside a slow sync, Redis puts its writes off, and would come back as empty as a new server.
