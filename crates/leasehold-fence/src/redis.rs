@@ -27,13 +27,15 @@
 //! says. The mark is raised before the write, in the same step, so older writes are refused even if this
 //! write fails.
 //!
-//! A server with a memory limit and an `allkeys-*` policy could evict the mark, so it refuses each write that
-//! would set or raise one, with [`FencedError::Failed`]. This check needs the permission `+info`, and is left
-//! out without it.
+//! A server with a memory limit could evict the mark, unless its policy is `noeviction` or `volatile-*`. Such a
+//! server refuses each write that would set or raise a mark, with [`FencedError::Failed`]. This check is left
+//! out if the user lacks `+info`, or if scripts cannot call `INFO`, as on Redis Cloud.
 //!
 //! # What is not guaranteed
 //! * Protection after the mark was lost: by `FLUSHALL`, by a crash, or by a failover to a replica without
-//!   it. The next write is then accepted under any fencing token, and sets the mark again.
+//!   it. The next write is then accepted under any fencing token, and sets the mark again. A crash or a
+//!   failover takes the mark and the data back to the same moment. A term whose opening is undone by that ends at
+//!   its next write.
 //! * Atomicity of your own scripts: if a script fails half-way, Redis does not roll it back.
 
 mod answer;

@@ -45,7 +45,8 @@ pub(super) fn read(
         }
         "evicts" => FencedError::failed(format!(
             "with maxmemory-policy {detail}, Redis may evict the key {key} and then accept a stale write, so \
-             nothing was written: run `CONFIG SET maxmemory-policy noeviction`, or choose a volatile-* policy"
+             nothing was written: run `CONFIG SET maxmemory-policy noeviction`, or choose a volatile-* policy; \
+             on a managed server, turn eviction off in its settings"
         )),
         // Reading or raising the mark failed, so the write did not run.
         "mark" if server_error.is_wrong_type() => {

@@ -11,13 +11,15 @@
 --   {'unreadable'}, {'floor'}            the mark, or the list of floors, is malformed
 --   {'evicts', policy}                   the server may evict the mark
 
--- Returns the server's policy if it evicts keys without an expiry, and the user may read it.
+-- Returns the server's policy if it may evict keys without an expiry, and the user may read it.
 local function evicting_policy()
   -- The server logs each denial, so it is asked for the right first. Redis 6.2 cannot be asked.
   local is_known, may_read = pcall(redis.acl_check_cmd, 'INFO', 'memory')
   local info = (may_read or not is_known) and redis.pcall('INFO', 'memory')
   if type(info) ~= 'string' or string.find(info, '\nmaxmemory:0\r', 1, true) then return end
-  return string.match(info, '\nmaxmemory_policy:(allkeys[%w-]*)')
+  local policy = string.match(info, '\nmaxmemory_policy:(%S+)')
+  -- A managed service may have its own names for policies, so only those that are known to be safe pass.
+  if policy and policy ~= 'noeviction' and string.sub(policy, 1, 9) ~= 'volatile-' then return policy end
 end
 
 -- Raises the mark at `key`, or returns the reply that refuses the token.

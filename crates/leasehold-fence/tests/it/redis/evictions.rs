@@ -25,6 +25,16 @@ async fn extended_eviction_is_refused_on_other_versions() {
     }
 }
 
+/// Upstash calls its policy `optimistic-volatile`.
+#[tokio::test]
+#[ignore = "needs Redis"]
+async fn a_policy_with_a_foreign_name_is_refused() {
+    let server = Redis::new().renaming("allkeys-random", "other-volatile").config("maxmemory", "100mb");
+    let server = server.config("maxmemory-policy", "other-volatile").start().await.unwrap();
+    let error = fenced(&server).await.set(fence(1), "{d}:s", "new").await.unwrap_err().to_string();
+    assert!(error.contains("other-volatile") && error.contains(REMEDY), "{error}");
+}
+
 async fn check_eviction(flavour: Flavour) {
     let server = Redis::new().flavour(flavour).config("maxmemory-policy", "allkeys-lru");
     let server = server.start().await.unwrap();
