@@ -49,7 +49,12 @@ const REDIAL_CODES: [&str; 4] = ["READONLY", "MASTERDOWN", "REDIRECT", "NOAUTH"]
 ///
 /// # Rights
 /// Apart from those of its requests, the user needs `+select` for a database other than 0, and
-/// `+cluster|slots +asking` in a Cluster.
+/// `+cluster|slots +asking +ping` in a Cluster. Without `+ping`, the client dials all nodes again whenever it
+/// reads the map of slots. If the sentinels have users, that of `sentinel_user` needs this on each of them:
+///
+/// ```text
+/// ACL SETUSER app on >PASSWORD +sentinel|masters +sentinel|get-master-addr-by-name
+/// ```
 ///
 /// # Reconnecting
 /// The first request dials. The next request dials again if the connection breaks, if a response takes more

@@ -24,10 +24,16 @@ use std::{fmt, sync::OnceLock};
 /// server loses it, that term ends at its next write. [`retire`](super::retire()) removes both keys. Work under
 /// several leases uses the mark of each.
 ///
-/// The user needs `+eval +evalsha +get +set +getrange +setbit`, the commands of its writes, and access to
-/// these keys and to those of the data. With `+persist`, it can also delete at a server that is full.
-/// With `+info`, opening fails on a server that may evict these keys. The connection may need
-/// [rights of its own](super::Connection#rights).
+/// These permissions work on one server, with Sentinel, and in a Cluster. Add the commands of your writes, and
+/// the keys of your data if they do not begin with `{RESOURCE}:`.
+///
+/// ```text
+/// ACL SETUSER app on >PASSWORD ~{RESOURCE}:* +eval +evalsha +get +set +getrange +setbit +persist +info +ping +select +cluster|slots +asking
+/// ```
+///
+/// `+persist` lets the user delete at a server that is full. `+info` makes opening fail on a server that may
+/// evict these keys. `+ping` serves a probe before the first opening, and the rest are the
+/// [rights of the connection](super::Connection#rights), where you also find those for the sentinels.
 ///
 /// # Costs and limits
 /// Opening, a read and a write are one script each. A refused or unknown write costs one or two more.

@@ -177,6 +177,8 @@ fn error_code(message: &str) -> &str {
 fn is_access_denied(message: &str) -> bool {
     matches!(error_code(message), "NOPERM" | "NOAUTH" | "WRONGPASS")
         || DENIED_IN_SCRIPT.iter().any(|text| message.contains(text))
+        // The client reports a refusal during its login under another code.
+        || connection_advice(message).is_some()
 }
 
 /// Removes the position in the script from an error text.

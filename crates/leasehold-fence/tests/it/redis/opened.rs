@@ -3,6 +3,7 @@
 mod clients;
 mod dialling;
 mod link;
+mod rights;
 mod transfers;
 
 use super::{connect, fenced, keys, mark, stale};
@@ -13,7 +14,7 @@ use leasehold_core::{
 };
 use leasehold_fence::{
     Retirement,
-    redis::{Database, FencedScript, Opened, retire},
+    redis::{Connection, Database, FencedScript, Opened, retire},
 };
 use leasehold_testkit::{
     redis::{Flavour, Redis, RedisServer},
@@ -216,6 +217,24 @@ async fn retiring_removes_the_record_and_revives_no_write() {
     link.deliver().await;
     data.list_push(LIST, 2).await.unwrap_err();
     assert!(list(&server).is_empty());
+    within(holder.term().ended()).await;
+}
+
+/// The mark and the data go back together, so the term that is forgotten must not build on what it has read.
+#[tokio::test]
+#[ignore = "needs Redis"]
+async fn a_term_whose_opening_a_restart_has_undone_writes_nothing() {
+    let mut server = Redis::new().start().await.unwrap();
+    let connection = Connection::from_url(&server.url()).unwrap();
+    let (former, holder) = (Holder::with_token(1).await, Holder::with_token(2).await);
+    open(&former, connection.clone()).await.list_push(LIST, 1).await.unwrap();
+    server.cli(&["SAVE"]);
+    let data = open(&holder, connection).await;
+    server.restart().await.unwrap();
+
+    within(data.get::<Option<u64>>("{d}:s")).await.unwrap();
+    within(data.list_push(LIST, 2)).await.unwrap_err();
+    assert_eq!(list(&server), [1]);
     within(holder.term().ended()).await;
 }
 
