@@ -67,8 +67,8 @@ pub(crate) struct Connection {
     limits: Arc<Limits>,
     runtime: Handle,
     backend: Backend,
-    /// Whether the settings sent with the login have reached the server. If so, the connection is one server
-    /// session, which no pooler shares with other clients.
+    /// Whether the server's session has begun with the settings of this login. If so, the connection is one
+    /// server session, which no pooler shares with other clients.
     is_direct: bool,
     /// The cache of prepared statements. Only a direct connection uses it, because behind a pooler a name
     /// could refer to another client's statement.

@@ -77,7 +77,8 @@
 //! only the error messages of the other two.
 //!
 //! PgBouncer may log `unsupported startup parameter: options`. That is harmless, because the driver then logs
-//! in without them.
+//! in without them. A pooler that accepts the options, and sets them in each session that it lends, as PgDog
+//! does, is detected too. The tests imitate that.
 //!
 //! # Warnings
 //! When the store is opened, it warns of the settings that `leasehold doctor` reports too: `fsync`,

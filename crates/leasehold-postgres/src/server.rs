@@ -151,8 +151,8 @@ impl Server {
 
     /// Logs in with [`SETTINGS`]. If a pooler refuses them, this and all later logins go without.
     async fn log_in_with_settings(&self, purpose: &Purpose) -> Result<Connection, Fault> {
-        // The marker is sent with the settings and read back afterwards. If it is there, the settings have
-        // reached the session, and the connection counts as direct.
+        // The marker is sent with the settings and read back afterwards. If the session has logged in with it,
+        // that session was made for this connection, which then counts as direct.
         let session_marker = AttemptId::random().to_hex();
         if !self.refuses_settings.load(Ordering::Relaxed) {
             let user_options = self.client_config.get_options().unwrap_or_default();

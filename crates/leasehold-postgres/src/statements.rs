@@ -568,10 +568,12 @@ fn notify() -> Statement {
 }
 
 fn greeting() -> Statement {
+    // A null resets the marker to the value of the session's own login. So a marker does not count if a pooler has
+    // set it in a session that it lends.
     Statement::new(
         Effect::None,
         format!(
-            "SELECT pg_catalog.pg_backend_pid(), {NOW}, pg_catalog.current_setting('leasehold.session', true), \
+            "SELECT pg_catalog.pg_backend_pid(), {NOW}, pg_catalog.set_config('leasehold.session', NULL, true), \
              pg_catalog.pg_postmaster_start_time(), \
              pg_catalog.current_setting('transaction_read_only') {EQ} 'on', pg_catalog.pg_is_in_recovery()"
         ),

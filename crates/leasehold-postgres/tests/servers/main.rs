@@ -14,6 +14,7 @@ mod notifications;
 mod outages;
 mod pooled;
 mod relayed;
+mod replaying;
 mod round_trips;
 mod sessions;
 mod standbys;

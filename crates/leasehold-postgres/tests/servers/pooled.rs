@@ -1,7 +1,11 @@
 //! Behind a pooler that gives each transaction another session.
 
-use crate::common::{
-    client, config, fresh, note_sessions, open, prepared, refused, renew, request, round, until, win, within,
+use crate::{
+    common::{
+        client, config, fresh, note_sessions, open, prepared, refused, renew, request, round, until, win,
+        within,
+    },
+    replaying,
 };
 use leasehold_core::{
     Acquire, AcquireRequest, FenceChecks, LeaseState, LeaseStore, Messages, Release, ReleaseOptions, Scope,
@@ -21,6 +25,7 @@ async fn every_case_holds() {
     leasehold_testkit::run_cases!(
         leases_are_held_and_seen_though_no_session_lasts(fresh(&server).await),
         there_is_no_session_and_both_the_request_and_the_doctor_say_why(fresh(&server).await),
+        a_pooler_that_replays_the_options_of_a_login_is_not_taken_for_the_server(fresh(&server).await),
         statements_are_prepared_in_sessions_of_our_own_only(fresh(&server).await),
         nobody_waits_for_long_behind_a_pooler_either(fresh(&server).await),
         no_other_client_gets_the_answer_for_a_process_that_has_crashed(&server),
@@ -76,6 +81,19 @@ async fn there_is_no_session_and_both_the_request_and_the_doctor_say_why(server:
         let request = AcquireRequest { crash_witness: true, ..request(&format!("job at {url}"), "me") };
         assert!(matches!(store.acquire(&request).await, Acquire::Granted(_)), "{url}");
     }
+}
+
+async fn a_pooler_that_replays_the_options_of_a_login_is_not_taken_for_the_server(server: &PostgresServer) {
+    note_sessions(server);
+    let pooler = PgBouncer::new(PoolMode::Transaction).in_front_of(server).await.unwrap();
+    let (url, _replaying) = replaying::in_front_of(pooler.addr()).await;
+    let store = open(&url).await;
+    let kind = refused(store.acquire(&AcquireRequest { crash_witness: true, ..request("job", "me") }).await);
+    assert!(matches!(&kind, StoreErrorKind::Config(why) if why.contains("pooler")), "{kind:?}");
+    assert!(store.diagnose().await.unwrap().iter().any(|finding| finding.code == "pooler"));
+    assert_eq!(store.capabilities().wake_up.as_millis(), 1_000, "it polls");
+    round(&store, "job").await;
+    assert_eq!(prepared(server), 0);
 }
 
 /// A session that is lent to many clients must not keep what one of them has prepared: its name would mean another's to them.
