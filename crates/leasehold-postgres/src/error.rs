@@ -244,7 +244,7 @@ fn classify_db_error(error: &DbError) -> StoreErrorKind {
         }
         // The schema existed when the store was opened. Restoring or repairing the database brings it back.
         SqlState::INVALID_SCHEMA_NAME | SqlState::UNDEFINED_TABLE | SqlState::UNDEFINED_COLUMN => {
-            return StoreErrorKind::NotLaidOut(NOT_LAID_OUT.into());
+            return not_laid_out();
         }
         SqlState::DATA_CORRUPTED | SqlState::INDEX_CORRUPTED => {
             return StoreErrorKind::Corrupt {
@@ -266,10 +266,16 @@ fn classify_db_error(error: &DbError) -> StoreErrorKind {
     }
 }
 
-/// The message for a schema that is missing or incomplete.
-pub(crate) const NOT_LAID_OUT: &str = "the store's schema does not exist in this database: run `leasehold doctor \
-                                       --migrate --store URL`, add `migrate=true` to the address, or let an administrator \
-                                       run the SQL that `leasehold doctor --print-sql` prints";
+/// The three ways to create or mend a schema.
+pub(crate) const MIGRATE: &str = "run `leasehold doctor --migrate --store URL`, add `migrate=true` to the address, or \
+                                  let an administrator run the SQL that `leasehold doctor --print-sql` prints";
+
+/// Returns the error for a schema that is missing or incomplete.
+pub(crate) fn not_laid_out() -> StoreErrorKind {
+    StoreErrorKind::NotLaidOut(
+        format!("the store's schema does not exist in this database: {MIGRATE}").into(),
+    )
+}
 
 /// Classifies an error without an SQLSTATE. `tokio_postgres` keeps its error kinds private, so this has to
 /// match on the message.

@@ -8,7 +8,7 @@ mod migrate;
 use crate::{
     config::{Config, Schema},
     connection::Connection,
-    error::{Fault, NOT_LAID_OUT},
+    error::{Fault, MIGRATE, not_laid_out},
     pool::Pool,
     server::Server,
     statements::{Access, Effect, Statement, Statements, unless_hidden},
@@ -45,8 +45,8 @@ pub const LAYOUT_VERSION: i32 = 2;
 /// Returns the SQL that creates the schema if it is missing, for an administrator to run. Run it in
 /// one transaction, for example with `psql --single-transaction`.
 ///
-/// The SQL is idempotent. If the schema contains unrelated tables or has another layout version, the SQL
-/// fails without changing anything.
+/// The SQL is idempotent, and restores the layout's version as [`migrate()`] does. If the schema contains
+/// unrelated tables or has another layout version, the SQL fails without changing anything.
 ///
 /// ```
 /// use leasehold_postgres::{Schema, layout_sql};
@@ -59,7 +59,14 @@ pub fn layout_sql(schema: &Schema) -> String {
         .replace("@version@", &LAYOUT_VERSION.to_string())
         .replace("@schema@", &schema.quoted())
         .replace("@mark tables@", &MARK_TABLES.join(","))
+        .replace("@restore version@", restore_version_sql(schema).trim_end())
         .replace("@tables@", &tables_sql(schema))
+}
+
+fn restore_version_sql(schema: &Schema) -> String {
+    include_str!("layout/restore_version.sql")
+        .replace("@version@", &LAYOUT_VERSION.to_string())
+        .replace("@schema@", &schema.quoted())
 }
 
 fn tables_sql(schema: &Schema) -> String {
@@ -101,6 +108,9 @@ pub fn grants_sql(schema: &Schema, role: &str) -> Result<String, StoreErrorKind>
 /// that may not do that gets an error only if those of fenced writes are missing, or too old to be used. And it
 /// advances the sequence that orders entries, in case logical replication has left it behind its table.
 ///
+/// A dump of the schema alone, or a `TRUNCATE`, leaves the table `layout` without its row. The migration restores
+/// that row if the tables are those of this version. Tokens then still rise, because they follow the server's clock.
+///
 /// An upgrade preserves:
 ///
 /// - each lease's fencing token, its predecessor (the previous holder), and the note left for the next
@@ -125,7 +135,8 @@ pub fn grants_sql(schema: &Schema, role: &str) -> Result<String, StoreErrorKind>
 /// - `Unreachable` or `TimedOut` if the server cannot be reached.
 /// - `Denied` if the role lacks a privilege.
 /// - `Foreign` if the schema contains the tables of another program.
-/// - `NotLaidOut` if an earlier version of leasehold still holds a lease or a gate (a lock on a resource).
+/// - `NotLaidOut` if an earlier version of leasehold still holds a lease or a gate (a lock on a resource), or
+///   if the tables have no version, and are unknown or still being restored.
 /// - `NewerSchema` if the schema has the layout of a newer version of leasehold.
 pub async fn migrate(config: &Config) -> Result<(), StoreError> {
     let migration = async {
@@ -184,9 +195,25 @@ async fn migrate_in_transaction(connection: &Arc<Connection>, schema: &Schema) -
         SchemaContent::Empty => connection.execute(&(tables_sql(schema) + &marks)).await?,
         SchemaContent::OnlyMarks => connection.execute(&tables_sql(schema)).await?,
         SchemaContent::Legacy => migrate::convert(connection.client(), schema).await?,
+        SchemaContent::Unversioned => restore_version(connection, schema).await?,
         other => other.check(schema)?,
     }
     Ok(connection.execute("COMMIT").await?)
+}
+
+/// Fills the empty table `layout`, or fails if the tables do not show that they have the current layout.
+async fn restore_version(connection: &Arc<Connection>, schema: &Schema) -> Result<(), DriverError> {
+    connection.execute(&restore_version_sql(schema)).await?;
+    match read_version(connection, schema).await? {
+        SchemaContent::Unversioned => {
+            let why = format!(
+                "{schema}.layout has no row, and the tables are not those of layout version {LAYOUT_VERSION}: if a \
+                 restore is running, wait for its end, and otherwise migrate with the release that has made them"
+            );
+            Err(StoreErrorKind::NotLaidOut(why.into()).into())
+        }
+        other => Ok(other.check(schema)?),
+    }
 }
 
 /// Returns the `FROM` and `WHERE` clauses of a query that detects a lagging sequence. Logical replication
@@ -232,7 +259,9 @@ enum SchemaContent {
     OnlyMarks,
     /// A layout from before version 2, whose leases this program cannot read.
     Legacy,
-    /// The tables of a store, with the version that its `layout` table records, or 0 if that table is empty.
+    /// The tables of a store, whose table `layout` is empty.
+    Unversioned,
+    /// The tables of a store, with the version that its `layout` table records.
     Version(i32),
     /// The tables of another program.
     Foreign,
@@ -245,17 +274,21 @@ impl SchemaContent {
             Self::Empty if schema.as_str() == "public" => {
                 let why = format!(
                     "schema=public names a store of its own, which shares no lease with an address without it. If it is meant for \
-                     another program, as in Prisma, leave it out. Otherwise, {NOT_LAID_OUT}"
+                     another program, as in Prisma, leave it out. Otherwise, {MIGRATE}"
                 );
                 Err(StoreErrorKind::NotLaidOut(why.into()))
             }
-            Self::Missing | Self::Empty | Self::OnlyMarks => {
-                Err(StoreErrorKind::NotLaidOut(NOT_LAID_OUT.into()))
-            }
+            Self::Missing | Self::Empty | Self::OnlyMarks => Err(not_laid_out()),
             Self::Legacy => Err(not_migrated(format_args!("schema {schema}"))),
+            Self::Unversioned => {
+                let why = format!(
+                    "{schema}.layout has no row, as after a dump of the schema alone or a TRUNCATE: {MIGRATE}"
+                );
+                Err(StoreErrorKind::NotLaidOut(why.into()))
+            }
             Self::Version(found) => match found.cmp(&LAYOUT_VERSION) {
                 Ordering::Equal => Ok(()),
-                Ordering::Less => Err(StoreErrorKind::NotLaidOut(NOT_LAID_OUT.into())),
+                Ordering::Less => Err(not_laid_out()),
                 Ordering::Greater => {
                     Err(StoreErrorKind::NewerSchema { found: found.into(), known: LAYOUT_VERSION.into() })
                 }
@@ -322,7 +355,10 @@ async fn read_version(connection: &Arc<Connection>, schema: &Schema) -> Result<S
         Statements::read(format!("SELECT version FROM {layout} {}", unless_hidden(Access::Read, &layout)));
     match connection.query(&version, &[]).await {
         Err(fault) if fault.code() == Some(&SqlState::UNDEFINED_COLUMN) => Ok(SchemaContent::Foreign),
-        rows => Ok(SchemaContent::Version(rows?.first().map_or(Ok(0), |row| row.try_get(0))?)),
+        rows => match rows?.first() {
+            Some(row) => Ok(SchemaContent::Version(row.try_get(0)?)),
+            None => Ok(SchemaContent::Unversioned),
+        },
     }
 }
 

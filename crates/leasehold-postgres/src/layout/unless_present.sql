@@ -16,6 +16,9 @@ BEGIN
     WHERE c.relnamespace OPERATOR(pg_catalog.=) pg_catalog.to_regnamespace('@schema@')::pg_catalog.oid
       AND c.relkind OPERATOR(pg_catalog.=) 'r');
   IF present OPERATOR(pg_catalog.@>) '{layout,entry}' THEN
+    IF NOT EXISTS (SELECT version FROM @schema@.layout) THEN
+@restore version@
+    END IF;
     IF EXISTS (SELECT FROM @schema@.layout WHERE version OPERATOR(pg_catalog.=) @version@) THEN
       RETURN;
     END IF;

@@ -12,6 +12,7 @@ use leasehold_testkit::{
     process::{Process, is_role},
     steps::candidacy,
 };
+use std::process::Command;
 
 #[tokio::test]
 async fn every_case_holds() {
@@ -28,6 +29,8 @@ async fn every_case_holds() {
         the_printed_text_is_a_guest_in_concurrent_serializable_migrations(server.reset()),
         a_lease_that_row_security_hides_is_an_error(server.reset()),
         a_sequence_that_a_copy_lacks_is_reported_and_a_migration_repairs_it(server.reset()),
+        each_remedy_mends_tables_without_rows_and_tokens_still_rise(server.reset()),
+        unknown_or_half_restored_tables_are_given_no_version(server.reset()),
     );
 }
 
@@ -87,6 +90,54 @@ async fn a_sequence_that_a_copy_lacks_is_reported_and_a_migration_repairs_it(ser
     announce("d").await;
     let line = store.candidates(&"job".try_into().unwrap()).await.unwrap();
     assert_eq!(line.iter().map(|entry| entry.replica.as_str()).collect::<Vec<_>>(), ["a", "b", "c", "d"]);
+}
+
+/// Returns SQL that replaces the schema with these sections of its dump.
+fn restore_sql(server: &PostgresServer, sections: &[&str]) -> String {
+    let mut command = Command::new(server.flavour().bin().unwrap().join("pg_dump"));
+    let dump =
+        command.args(["--schema=leasehold", "--dbname", &server.url()]).args(sections).output().unwrap();
+    assert!(dump.status.success(), "{dump:?}");
+    let dump = String::from_utf8(dump.stdout).unwrap();
+    // Only a script may have the commands of psql.
+    let statements: Vec<_> = dump.lines().filter(|line| !line.starts_with('\\')).collect();
+    format!("DROP SCHEMA leasehold CASCADE; {}", statements.join("\n"))
+}
+
+async fn each_remedy_mends_tables_without_rows_and_tokens_still_rise(server: &PostgresServer) {
+    lay_out(server).await;
+    let schema_only = restore_sql(server, &["--schema-only"]);
+    let truncate = server.sql(
+        "SELECT 'TRUNCATE ' || string_agg('leasehold.' || tablename, ', ') FROM pg_tables WHERE schemaname = 'leasehold'",
+    );
+    let mut last = win(&open(&server.url()).await, "job").await.claim.fence;
+    for (loss, remedy) in [(&schema_only, "migrate"), (&truncate, "address"), (&truncate, "sql")] {
+        server.sql(loss);
+        let error = PostgresStore::open(&server.url()).await.unwrap_err();
+        match remedy {
+            "migrate" => lay_out(server).await,
+            "address" => drop(open(&format!("{}?migrate=true", server.url())).await),
+            _ => drop(server.sql(&layout_sql(&Schema::default()))),
+        }
+        let message = error.to_string();
+        assert!(message.contains("layout has no row") && message.contains("doctor --migrate"), "{message}");
+        let next = win(&open(&server.url()).await, "job").await.claim.fence;
+        assert!(next > last, "I2: {next} after {last}, by {remedy}");
+        last = next;
+    }
+}
+
+/// The columns may be those of a later layout. And a restore would add a second row, and then fail.
+async fn unknown_or_half_restored_tables_are_given_no_version(server: &PostgresServer) {
+    lay_out(server).await;
+    let before_the_rows = restore_sql(server, &["--section=pre-data"]);
+    for change in ["TRUNCATE leasehold.layout; ALTER TABLE leasehold.entry ADD later int", &before_the_rows] {
+        server.sql(change);
+        let error = migrate(&config(&server.url())).await.unwrap_err();
+        assert!(error.to_string().contains("wait for its end"), "{error}");
+        server.try_sql(&layout_sql(&Schema::default())).unwrap_err();
+        assert_eq!(server.sql("SELECT count(*) FROM leasehold.layout"), "0");
+    }
 }
 
 async fn a_database_without_the_schema_is_an_error_that_says_what_to_do(server: &PostgresServer) {
