@@ -220,8 +220,8 @@ impl Postgres {
         // An empty read checks that the tables are complete.
         self.read_rows(Vec::new()).await?;
         if layout.is_none() {
-            let why = "shows no row: it was emptied, or row security hides it";
-            return Err(self.table_fault(&self.table("layout"), why).into());
+            let why = format!("shows no row: unless row security hides it, it was emptied, so {MIGRATE}");
+            return Err(self.table_fault(&self.table("layout"), &why).into());
         }
         // The command line answers no calls, and reports the warnings as findings.
         if install != Install::Never {

@@ -21,7 +21,7 @@ use super::{
     messages::{Backlog, FAILING_SINCE, Found, MessageSearch, TaskSearch},
     millis, no_tables,
     retention::{Corrected, ExpiryStep},
-    revision::{check_layout, check_revision, explain_missing_object},
+    revision::{MIGRATE, check_layout, check_revision, explain_missing_object},
 };
 use crate::{StorageError, lock};
 use bytes::Bytes;
@@ -130,6 +130,10 @@ impl Sqlite {
     /// Fails if this program cannot use the tables. `layout` is their stored format version, which is
     /// unrelated to the [`Layout`] of a group of shards.
     async fn check(self, layout: i64, install: Install) -> Result<Self, StorageError> {
+        if layout == install::NO_LAYOUT {
+            let why = format!("in {}, {PREFIX}layout has no row, so it was emptied: {MIGRATE}", self.address);
+            return Err(StorageError::Database(why));
+        }
         check_layout(&self.address, layout)?;
         let revision = self.transaction(Access::Read, |db, _| install::revision(db)).await?;
         check_revision(&self.address, revision, install)?;

@@ -61,6 +61,19 @@ async fn calls_wait_for_the_end_of_a_restore_and_subscribers_get_a_gap() {
 
 #[cfg(feature = "_all-tests")]
 #[tokio::test]
+async fn an_installation_adds_no_row_to_tables_that_are_being_restored() {
+    let (cluster, dir) = (Cluster::postgres().await, tempfile::tempdir().unwrap());
+    let dump = dir.path().join("dump").display().to_string();
+    drop(cluster.storage().await);
+    run(&cluster, "pg_dump", &["--format=custom", "--schema=leasehold_entity", "--file", &dump]);
+    cluster.sql("DROP SCHEMA leasehold_entity CASCADE");
+    run(&cluster, "pg_restore", &["--section=pre-data", &dump]);
+    leasehold_entity::Storage::install(&cluster.url()).await.unwrap_err();
+    assert_eq!(cluster.sql("SELECT count(*) FROM @layout"), "0");
+}
+
+#[cfg(feature = "_all-tests")]
+#[tokio::test]
 async fn a_restored_database_still_belongs_to_its_store() {
     let (cluster, dir) = (Cluster::postgres().await, tempfile::tempdir().unwrap());
     let (dump, storage) = (dir.path().join("dump").display().to_string(), cluster.storage().await);

@@ -19,6 +19,7 @@ on_both!(
     several_processes_install_at_once_and_the_leases_can_share_the_database,
     the_tables_of_a_later_release_are_refused,
     a_lost_table_of_states_is_not_replaced_by_an_empty_one,
+    an_installation_mends_tables_without_rows,
     a_replica_with_a_copy_of_the_database_is_refused,
 );
 
@@ -63,6 +64,23 @@ async fn a_lost_table_of_states_is_not_replaced_by_an_empty_one(cluster: Cluster
         "pg_tables WHERE tablename"
     };
     assert_eq!(cluster.sql(&format!("SELECT count(*) FROM {tables} LIKE '%state'")), "0");
+}
+
+/// A dump of the schema alone leaves them so.
+async fn an_installation_mends_tables_without_rows(cluster: Cluster) {
+    drop(cluster.storage().await);
+    cluster.sql("DELETE FROM @layout");
+    if cluster.url().starts_with("sqlite") {
+        cluster.sql("DELETE FROM @revision");
+    }
+    let error = Admin::open(&cluster.url(), false).await.map(drop).unwrap_err().to_string();
+    for _ in ["mends", "changes nothing"] {
+        Storage::install(&cluster.url()).await.unwrap();
+        assert_eq!(cluster.sql("SELECT version FROM @layout"), "1");
+    }
+    assert!(error.contains("no row") && error.contains("doctor --migrate"), "{error}");
+    let a = cluster.serve(cluster.node("a").await, &cluster.storage().await, |host| host).await;
+    assert_eq!(add(&a.carts.key("ada"), "tea").await, Ok(1));
 }
 
 async fn a_replica_with_a_copy_of_the_database_is_refused(cluster: Cluster) {

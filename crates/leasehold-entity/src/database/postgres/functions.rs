@@ -354,5 +354,5 @@ fn thorough_check(tables: &[String]) -> String {
 
 #[test]
 fn a_change_of_the_sql_raises_the_revision() {
-    crate::database::revision::assert_describes(&install_sql("leasehold").unwrap(), (3, 1_239_401_884));
+    crate::database::revision::assert_describes(&install_sql("leasehold").unwrap(), (3, 3_404_001_885));
 }

@@ -15,16 +15,29 @@ const MIGRATIONS: [(Revision, &str); 3] = [
     (Revision(3), include_str!("revision_3.sql")),
 ];
 
+/// A dump of the schema alone has no row with the layout.
+const RESTORE_LAYOUT: &str = "INSERT INTO leasehold_entity_layout SELECT 1, hex(randomblob(16))
+    WHERE NOT EXISTS (SELECT 1 FROM leasehold_entity_layout)";
+/// Nor has it the revision. Its table shows that it is at least 2, and the migration to 3 may be repeated.
+const RESTORE_REVISION: &str = "INSERT INTO leasehold_entity_revision SELECT 2 WHERE NOT EXISTS (SELECT 1 FROM leasehold_entity_revision)";
+
+/// What [`layout`] returns if the version's row is missing. No release has this layout.
+pub(super) const NO_LAYOUT: i64 = 0;
+
 /// The tables that every release creates.
 const CORE_TABLES: [&str; 5] = ["state", "alarm", "receipt", "assignment", "owner"];
 
-/// Applies the missing migrations, unless the tables have another layout or a core table is missing. Returns
-/// their layout.
+/// Restores missing versions and applies the missing migrations, unless the tables have another layout or a core
+/// table is missing. Returns their layout.
 pub(super) fn migrate(db: &Connection) -> Result<i64> {
     if let Some(stored_layout) = layout(db)? {
         // Do not recreate a lost table: it would be empty, and hide that the entities' data is gone.
-        if stored_layout != LAYOUT || has_lost_table(db)? {
+        if ![LAYOUT, NO_LAYOUT].contains(&stored_layout) || has_lost_table(db)? {
             return Ok(stored_layout);
+        }
+        db.execute(RESTORE_LAYOUT, ())?;
+        if has_table(db, "revision")? {
+            db.execute(RESTORE_REVISION, ())?;
         }
     }
     let installed_revision = revision(db)?;
@@ -36,14 +49,14 @@ pub(super) fn migrate(db: &Connection) -> Result<i64> {
     Ok(LAYOUT)
 }
 
-/// Reads the layout version. Returns `None` if the file has no tables for entities, and 0, which no release
-/// supports, if the version's row is missing.
+/// Reads the layout version. Returns `None` if the file has no tables for entities, and [`NO_LAYOUT`] if the
+/// version's row is missing.
 pub(super) fn layout(db: &Connection) -> Result<Option<i64>> {
     if !has_table(db, "layout")? {
         return Ok(None);
     }
     let version = query_optional(db, "SELECT version FROM leasehold_entity_layout", (), |row| row.get(0))?;
-    Ok(Some(version.unwrap_or(0)))
+    Ok(Some(version.unwrap_or(NO_LAYOUT)))
 }
 
 /// Reads the revision. Revisions 0 and 1 store no number, and only the latter has the table `history`.

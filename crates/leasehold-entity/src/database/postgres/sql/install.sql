@@ -39,6 +39,15 @@ INSERT INTO @schema@.layout VALUES (1, gen_random_uuid());
 is_new := true;
 END first;
 
+-- A dump of the schema alone, or a TRUNCATE, leaves no version. A restore that is under way has yet to make the primary keys, and brings
+-- a row of its own. Installations whose snapshots do not show each other choose the same id.
+IF NOT EXISTS (SELECT version FROM @schema@.layout) AND NOT row_security_active('@schema@.layout') AND NOT EXISTS (
+  SELECT FROM unnest('{state,alarm,receipt,assignment,owner}'::text[]) name
+    WHERE NOT EXISTS (SELECT FROM pg_index WHERE indrelid = to_regclass('@schema@.' || name) AND indisprimary))
+THEN
+  INSERT INTO @schema@.layout VALUES (1, concat('@schema@.layout'::regclass::oid, '-', extract(epoch FROM pg_postmaster_start_time())));
+END IF;
+
 -- This makes what is missing, all or nothing. Replicas of the last release work with it.
 <<layout_1>>
 BEGIN
