@@ -21,7 +21,8 @@ use std::{fmt, sync::Arc};
 /// after their ttl.
 ///
 /// [`open`](DriverStore::open) creates the file if it is missing. On Unix, directories are created with mode
-/// 0700 and files with mode 0600, so only the owner has access.
+/// 0700 and files with mode 0600, so only the owner has access. A file that was loaded from the `.dump` or the
+/// `.schema` of a store lacks `application_id` and `user_version`, which `open` then sets again.
 ///
 /// A failed `open` leaves the data in an existing file unchanged. The usual [error kinds](StoreErrorKind)
 /// are:

@@ -13,6 +13,16 @@ const LAYOUT: i64 = 2;
 /// The version that `migrate` converts from.
 pub(crate) const PREVIOUS_LAYOUT: i64 = 1;
 
+/// What a database contains, if a store can use it.
+#[derive(PartialEq, Eq)]
+enum Content {
+    Empty,
+    /// The current schema without the two numbers of the file's header, as `.dump` and `.schema` of SQLite's shell
+    /// leave it.
+    Dump,
+    Current,
+}
+
 /// Opens a connection to the store, and creates the schema if there is none.
 pub(crate) fn connect(files: &Files, busy_wait: &BusyWait) -> Result<Connection, Fault> {
     // SQLite must not open an empty file before the creation lock is held. The thread that creates the file
@@ -43,7 +53,13 @@ fn open_and_configure(
         return Err(StoreErrorKind::ReadOnly.into());
     }
 
-    if !has_schema(&mut conn)? {
+    let content = inspect(&mut conn)?;
+    if content == Content::Dump {
+        conn.execute_batch(&format!(
+            "BEGIN IMMEDIATE; PRAGMA application_id = {APPLICATION_ID}; PRAGMA user_version = {LAYOUT}; COMMIT"
+        ))?;
+    }
+    if content == Content::Empty {
         if creation_lock.is_none() {
             // Another process is creating the schema at this moment, or has ended before it was done.
             drop(conn);
@@ -131,8 +147,8 @@ pub(crate) fn set_busy_handler(conn: &mut Connection, busy_wait: &BusyWait) -> R
     Ok(conn.busy_handler(Some(move |_| busy_wait.wait()))?)
 }
 
-/// Returns `true` for the current schema and `false` for an empty database. Anything else is an error.
-fn has_schema(conn: &mut Connection) -> Result<bool, Fault> {
+/// Finds out what the database contains. Another layout, or the tables of another program, are an error.
+fn inspect(conn: &mut Connection) -> Result<Content, Fault> {
     // Read in one transaction, because another process may be creating the schema at this moment.
     let tx = conn.transaction()?;
     let query_integer = |sql| tx.query_row(sql, (), |row| row.get::<_, i64>(0));
@@ -141,7 +157,7 @@ fn has_schema(conn: &mut Connection) -> Result<bool, Fault> {
     let object_count = query_integer("SELECT count(*) FROM sqlite_schema")?;
 
     match (application, layout) {
-        (APPLICATION_ID, LAYOUT) => Ok(true),
+        (APPLICATION_ID, LAYOUT) => Ok(Content::Current),
         (APPLICATION_ID, found) if found > LAYOUT => {
             Err(StoreErrorKind::NewerSchema { found, known: LAYOUT }.into())
         }
@@ -150,7 +166,8 @@ fn has_schema(conn: &mut Connection) -> Result<bool, Fault> {
             let problem = format!("layout version {found} does not exist; this program supports {LAYOUT}");
             Err(StoreErrorKind::Corrupt { key: "PRAGMA user_version".into(), problem: problem.into() }.into())
         }
-        (0, 0) if object_count == 0 => Ok(false),
+        (0, 0) if object_count == 0 => Ok(Content::Empty),
+        (0, 0) if has_current_objects(&tx)? => Ok(Content::Dump),
         _ => {
             let found = format!(
                 "a SQLite database of another application: application_id {application:#x}, \
@@ -159,6 +176,19 @@ fn has_schema(conn: &mut Connection) -> Result<bool, Fault> {
             Err(StoreErrorKind::Foreign { found: found.into() }.into())
         }
     }
+}
+
+/// Whether the database has the tables of [`SCHEMA`], with exactly its columns, indexes and triggers.
+fn has_current_objects(conn: &Connection) -> rusqlite::Result<bool> {
+    const OBJECTS: &str = "SELECT name, tbl_name FROM sqlite_schema WHERE tbl_name IN ('entry', 'attachment') \
+        UNION SELECT name, 'entry' FROM pragma_table_info('entry') \
+        UNION SELECT name, 'attachment' FROM pragma_table_info('attachment') ORDER BY 1, 2";
+    let objects = |conn: &Connection| -> rusqlite::Result<Vec<(String, String)>> {
+        conn.prepare(OBJECTS)?.query_map((), |row| row.try_into())?.collect()
+    };
+    let model = Connection::open_in_memory()?;
+    model.execute_batch(SCHEMA)?;
+    Ok(objects(conn)? == objects(&model)?)
 }
 
 /// Switches to a write-ahead log, with which readers never wait for writers, and a commit is one sequential

@@ -41,6 +41,20 @@ async fn a_database_of_another_program_is_left_alone() {
 }
 
 #[tokio::test]
+async fn a_dump_with_other_tables_than_ours_is_left_alone() {
+    for change in
+        ["ALTER TABLE entry ADD later TEXT", "DROP TRIGGER lease_removed", "PRAGMA user_version = 7"]
+    {
+        let (_dir, path) = home();
+        drop(open(&path).await);
+        raw(&path)
+            .execute_batch(&format!("PRAGMA application_id = 0; PRAGMA user_version = 0; {change}"))
+            .unwrap();
+        assert_foreign(&refused(&path).await, "application_id 0x0");
+    }
+}
+
+#[tokio::test]
 async fn a_store_of_a_newer_or_impossible_version_is_left_alone() {
     let (_dir, path) = home();
     drop(open(&path).await);

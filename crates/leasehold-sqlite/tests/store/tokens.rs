@@ -45,6 +45,25 @@ async fn a_restored_file_gives_a_higher_token_although_the_lease_was_busy() {
 }
 
 #[tokio::test]
+async fn tables_without_rows_open_and_give_a_higher_token() {
+    // The shell's `.schema` and `.dump` leave out the numbers in the file's header.
+    for header in ["", "PRAGMA application_id = 0; PRAGMA user_version = 0"] {
+        let (_dir, path, store) = fresh().await;
+        let lost = term(&store).await;
+        drop(store);
+        let stopped_at = now_ms();
+        eventually("the clock has advanced", async || now_ms() > stopped_at + 5).await;
+
+        let sql = format!("DELETE FROM entry; DELETE FROM attachment; DELETE FROM sqlite_sequence; {header}");
+        raw(&path).execute_batch(&sql).unwrap();
+        let next = term(&open(&path).await).await;
+        assert!(next > lost, "I2: {next} after {lost}");
+        let version: i64 = raw(&path).query_row("PRAGMA user_version", (), |row| row.get(0)).unwrap();
+        assert_eq!(version, 2);
+    }
+}
+
+#[tokio::test]
 async fn the_counter_covers_a_clock_that_went_back() {
     let (_dir, path, store) = fresh().await;
     let tomorrow = Fence::new(now_ms() + 86_400_000).ok();
