@@ -98,7 +98,7 @@ pub fn real_path(path: &Path) -> PathBuf {
     platform::canonicalize(path).unwrap_or_else(|_| path.to_owned())
 }
 
-/// Rejects a path on a network filesystem, on Linux and Windows. Also used by `leasehold-entity`.
+/// Rejects a path on a network filesystem, on Linux, macOS, FreeBSD and Windows. Also used by `leasehold-entity`.
 ///
 /// # Errors
 /// Returns [`StoreErrorKind::Config`] for such a path.

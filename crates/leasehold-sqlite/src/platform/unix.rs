@@ -2,7 +2,10 @@
 //!
 //! The signatures are shared with Windows, so some return an `Option` or `Result` that Unix does not need.
 
+mod filesystem;
+
 use super::{Disk, DiskKind, FileId, SessionState};
+use filesystem::disk_kind;
 use leasehold_core::StoreErrorKind;
 use notify::event::ModifyKind;
 use percent_encoding::percent_decode_str;
@@ -213,39 +216,6 @@ pub(crate) fn disk(path: &Path) -> Option<Disk> {
     })
 }
 
-/// Classifies the filesystem that contains `path`.
-#[cfg(any(target_os = "linux", target_os = "android"))]
-fn disk_kind(path: &Path) -> DiskKind {
-    // The type of this field depends on the architecture, but 32 bits suffice.
-    rustix::fs::statfs(path).map_or(DiskKind::Ordinary, |stat| kind_of_magic(stat.f_type as u32))
-}
-
-/// Takes a magic number of statfs(2).
-#[cfg(any(target_os = "linux", target_os = "android"))]
-const fn kind_of_magic(magic: u32) -> DiskKind {
-    match magic {
-        0x0102_1994 | 0x8584_58F6 => DiskKind::Memory, // tmpfs, ramfs
-        0x794C_7630 => DiskKind::Layer,                // overlayfs
-        0x0000_6969 => DiskKind::Remote("NFS"),
-        0xFF53_4D42 | 0xFE53_4D42 | 0x0000_517B => DiskKind::Remote("SMB"),
-        0x6573_5546 => DiskKind::Forwarded("FUSE"),
-        0x0102_1997 => DiskKind::Forwarded("9P"),
-        0x00C3_6400 => DiskKind::Remote("Ceph"),
-        0x0BD0_0BD0 => DiskKind::Remote("Lustre"),
-        0x5346_414F | 0x6B41_4653 => DiskKind::Remote("AFS"),
-        0x0116_1970 => DiskKind::Remote("GFS2"),
-        0x7461_636F => DiskKind::Remote("OCFS2"),
-        0x4750_4653 => DiskKind::Remote("GPFS"),
-        0x786F_4256 => DiskKind::Forwarded("a VirtualBox folder"),
-        _ => DiskKind::Ordinary,
-    }
-}
-
-#[cfg(not(any(target_os = "linux", target_os = "android")))]
-fn disk_kind(_: &Path) -> DiskKind {
-    DiskKind::Ordinary
-}
-
 /// The owner of the file or directory that denies access, and the user of this process.
 pub(crate) fn describe_owners(db: &Path) -> Option<String> {
     let read_write = Access::READ_OK | Access::WRITE_OK;
@@ -275,11 +245,7 @@ fn is_denied(path: &Path, access: Access) -> bool {
     rustix::fs::access(path, access) == Err(rustix::io::Errno::ACCESS)
 }
 
-#[cfg(target_os = "linux")]
 #[test]
-fn only_filesystems_that_are_surely_on_a_network_are_refused() {
-    assert_eq!(kind_of_magic(rustix::fs::NFS_SUPER_MAGIC as u32), DiskKind::Remote("NFS"));
-    // Rootless containers and sandboxes have their local disks on these.
-    assert_eq!([0x6573_5546, 0x0102_1997].map(kind_of_magic), ["FUSE", "9P"].map(DiskKind::Forwarded));
+fn a_new_file_on_a_local_disk_is_not_refused() {
     assert!(!is_refused_share(&tempfile::tempdir().unwrap().path().join("new/leases.db")));
 }
