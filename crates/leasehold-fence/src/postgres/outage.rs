@@ -23,6 +23,10 @@ pub(crate) const MAX_STATEMENT_WAIT: Duration = Duration::from_secs(60);
 /// locks, operators, the system, and internal errors, which some poolers send when they have no server.
 const TEMPORARY_CLASSES: [&str; 8] = ["08", "25", "40", "53", "55", "57", "58", "XX"];
 
+/// The routines in which a standby refuses a serializable transaction: at its first query if that level is the
+/// session's default, and at `SET TRANSACTION` otherwise.
+const STANDBY_ROUTINES: [&str; 2] = ["GetSerializableTransactionSnapshot", "call_enum_check_hook"];
+
 /// PgBouncer sends all its errors as protocol violations, so only these words show a mistake.
 const POOLER_MISTAKES: [&str; 5] = [
     "authentication failed",
@@ -68,7 +72,8 @@ pub(crate) fn is_outdated(message: &str, routine: Option<&str>) -> bool {
 /// that will always be missing, because the message may be translated.
 pub(crate) fn effective_code(code: &str, routine: Option<&str>) -> SqlState {
     let code = SqlState::from_code(code);
-    if code == SqlState::FEATURE_NOT_SUPPORTED && routine == Some("GetSerializableTransactionSnapshot") {
+    if code == SqlState::FEATURE_NOT_SUPPORTED && routine.is_some_and(|name| STANDBY_ROUTINES.contains(&name))
+    {
         return SqlState::READ_ONLY_SQL_TRANSACTION;
     }
     code

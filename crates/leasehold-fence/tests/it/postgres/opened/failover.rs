@@ -9,6 +9,7 @@ use crate::postgres::{
     support::{Adapter, Endpoint, server, within},
 };
 use leasehold::Node;
+use leasehold_fence::postgres::Isolation;
 use leasehold_testkit::{postgres::Postgres, steps::eventually};
 
 const UNCONFIRMED: &str = "FROM pg_stat_activity WHERE wait_event = 'SyncRep' AND usename = 'app'";
@@ -17,6 +18,7 @@ on_each_client!(
     a_commit_that_only_the_primary_has_is_never_read,
     marks_and_commits_outlive_a_crash,
     a_standby_is_waited_out_at_serializable,
+    a_standby_is_waited_out_by_a_transaction_that_asks_for_serializable,
 );
 
 async fn a_commit_that_only_the_primary_has_is_never_read(adapter: Adapter) {
@@ -75,9 +77,17 @@ async fn marks_and_commits_outlive_a_crash(adapter: Adapter) {
 }
 
 async fn a_standby_is_waited_out_at_serializable(adapter: Adapter) {
+    wait_out_a_standby(adapter, "serializable", None).await;
+}
+
+async fn a_standby_is_waited_out_by_a_transaction_that_asks_for_serializable(adapter: Adapter) {
+    wait_out_a_standby(adapter, "read committed", Some(Isolation::Serializable)).await;
+}
+
+async fn wait_out_a_standby(adapter: Adapter, default_level: &str, isolation: Option<Isolation>) {
     let primary = server().await;
     create_table(&primary);
-    primary.sql("ALTER ROLE app SET default_transaction_isolation = serializable");
+    primary.sql(&format!("ALTER ROLE app SET default_transaction_isolation = '{default_level}'"));
     let standby = Postgres::new().standby_of(&primary).start().await.unwrap();
     let endpoint = Endpoint::start(primary.addr()).await;
     let db = Db::new(adapter, &url(endpoint.addr), 2);
@@ -87,8 +97,12 @@ async fn a_standby_is_waited_out_at_serializable(adapter: Adapter) {
 
     endpoint.point_at(standby.addr());
     primary.terminate_clients();
+    let begin = async || match isolation {
+        Some(isolation) => ledger.begin_with(isolation).await,
+        None => ledger.begin().await,
+    };
     tokio::select! {
-        result = ledger.begin() => panic!("it does not wait for the primary: {result:?}"),
+        result = begin() => panic!("it does not wait for the primary: {result:?}"),
         () = standby.until("SELECT sum(sessions_killed) > 0 FROM pg_stat_database", "t") => {}
     }
     eventually("a probe that names the standby", async || {
@@ -97,6 +111,7 @@ async fn a_standby_is_waited_out_at_serializable(adapter: Adapter) {
     .await;
 
     endpoint.point_at(primary.addr());
+    within(begin()).await.unwrap().commit().await.unwrap();
     within(ledger.append(0)).await.unwrap();
     assert_eq!(primary.sql(RECORDS), "1");
 }
