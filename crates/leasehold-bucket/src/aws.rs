@@ -6,6 +6,7 @@ mod errors;
 mod profile;
 mod sdk;
 mod source;
+mod variant;
 
 use crate::{config::Config, wire::Wire};
 use aws_config::{Region, provider_config::ProviderConfig};
@@ -20,6 +21,7 @@ use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey as Key, AwsCredential
 use profile::Profile;
 use source::Source;
 use std::{env, sync::Arc};
+use variant::Variant;
 
 /// The region that is used if none is configured.
 const DEFAULT_REGION: &str = "us-east-1";
@@ -66,10 +68,20 @@ impl Aws {
         let mut endpoint = resolve_endpoint(config, &env_settings, &profile, profile_has_credentials)?;
 
         // Amazon's FIPS and dual-stack endpoints apply only if no endpoint is configured.
-        let variant = endpoint_variant(&profile);
-        if endpoint.is_none() && !variant.is_empty() {
-            endpoint = Some(format!("https://{}.s3{variant}.{region}.amazonaws.com", config.bucket));
+        let variant = Variant {
+            is_fips: is_enabled(&profile, "use_fips_endpoint"),
+            is_dual_stack: is_enabled(&profile, "use_dualstack_endpoint"),
+        };
+        if endpoint.is_none()
+            && let Some(url) = variant.s3_endpoint(&config.bucket, &region)
+        {
+            endpoint = Some(url);
             builder = builder.with_virtual_hosted_style_request(true);
+        }
+        if from_env(Key::StsEndpoint).is_none()
+            && let Some(url) = variant.sts_endpoint(&region)
+        {
+            builder = builder.with_config(Key::StsEndpoint, url);
         }
         let uri = endpoint
             .as_deref()
@@ -101,7 +113,7 @@ impl Aws {
 
         let provider_config = ProviderConfig::default().with_region(Some(Region::new(region.clone())));
         Ok(Self {
-            provider_config,
+            provider_config: variant.configure(provider_config),
             builder: builder.with_region(region).with_skip_signature(!is_signed),
             endpoint,
             tls,
@@ -171,19 +183,6 @@ fn resolve_region(
         );
     }
     Ok(region)
-}
-
-/// Returns what follows `s3` in the host name of a FIPS or dual-stack endpoint. It is empty for the regular
-/// endpoint.
-fn endpoint_variant(profile: &Profile) -> String {
-    let mut variant = String::new();
-    if is_enabled(profile, "use_fips_endpoint") {
-        variant.push_str("-fips");
-    }
-    if is_enabled(profile, "use_dualstack_endpoint") {
-        variant.push_str(".dualstack");
-    }
-    variant
 }
 
 /// Returns the TLS settings of the address, with the CA bundle of the AWS settings if the address has none.
@@ -296,5 +295,46 @@ mod tests {
         let sends = |endpoint: &str, when| sends_checksum(endpoint.parse().ok().as_ref(), when);
         assert!(sends("", None) && sends("https://s3.eu-west-1.amazonaws.com", None));
         assert!(!sends("http://minio:9000", None) && sends("http://minio:9000", Some("WHEN_SUPPORTED")));
+    }
+}
+
+#[cfg(test)]
+#[cfg(unix)]
+mod tests_with_variables {
+    use super::*;
+    use leasehold_testkit::process::{Process, is_role};
+
+    const ROLE: &str = "aws::tests_with_variables::role_of_a_process_with_fips_and_dual_stack";
+
+    /// Only a process of its own can have these variables.
+    #[tokio::test]
+    async fn fips_and_dual_stack_apply_to_the_services_that_issue_credentials() {
+        let mut command = Process::role(ROLE);
+        for name in
+            env::vars_os().map(|(name, _)| name).filter(|name| name.to_string_lossy().starts_with("AWS_"))
+        {
+            command.env_remove(name);
+        }
+        command.envs([("AWS_USE_FIPS_ENDPOINT", "true"), ("AWS_USE_DUALSTACK_ENDPOINT", "true")]);
+        command.envs([("AWS_CONFIG_FILE", "/dev/null"), ("AWS_SHARED_CREDENTIALS_FILE", "/dev/null")]);
+        let mut process = Process::spawn(&mut command).unwrap();
+        assert!(process.exit(leasehold_testkit::steps::PATIENCE).await.success(), "{}", process.report());
+    }
+
+    #[test]
+    #[ignore = "a process that another test starts"]
+    fn role_of_a_process_with_fips_and_dual_stack() {
+        if !is_role(ROLE) {
+            return;
+        }
+        let aws = Aws::read(&Config::parse("s3://jobs?region=us-east-2").unwrap()).unwrap();
+        assert_eq!(aws.endpoint.unwrap(), "https://jobs.s3-fips.dualstack.us-east-2.amazonaws.com");
+        // `aws-config` shows these settings in no other way.
+        let settings = format!("{:?}", aws.provider_config);
+        assert!(settings.contains("use_fips: Some(true), use_dual_stack: Some(true)"), "{settings}");
+        assert_eq!(
+            aws.builder.get_config_value(&Key::StsEndpoint).unwrap(),
+            "https://sts-fips.us-east-2.api.aws"
+        );
     }
 }

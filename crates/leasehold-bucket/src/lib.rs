@@ -36,8 +36,11 @@
 //!
 //! A profile's `endpoint_url` applies if the address has the parameter `profile`, or if `AWS_PROFILE` names
 //! the profile and the credentials come from it. Otherwise the address means Amazon: it is refused with the
-//! credentials of such a profile, and causes a warning with others. `AWS_USE_FIPS_ENDPOINT` and
-//! `AWS_USE_DUALSTACK_ENDPOINT` apply.
+//! credentials of such a profile, and causes a warning with others.
+//!
+//! `AWS_USE_FIPS_ENDPOINT` and `AWS_USE_DUALSTACK_ENDPOINT`, or the same settings of the profile, apply to S3,
+//! STS and SSO. An endpoint that you configure takes precedence for S3 and for the web identity of the
+//! environment. For the role or the SSO session of a profile, that combination is an error, as in Amazon's SDK.
 //!
 //! # Services
 //! A service that ignores the condition of a write would grant a lease twice. So each process that opens the
