@@ -2,10 +2,11 @@
 //!
 //! The URL of a webhook is often its only secret, and it appears in errors most often when it is not valid. So nothing
 //! is parsed as a URL. Each word is cut where a path, a query or a fragment would begin, unless it is clearly harmless.
+//! Each cut is marked, because what is left of a word such as `100/minute` would mislead.
 
 use leasehold_core::feed::relay::MAX_ERROR_BYTES;
 
-/// What is left of a path without a host.
+/// Stands in for each part that is left out.
 const HIDDEN: &str = "<hidden>";
 /// The longest second part of a harmless word, such as `I/O`, `HTTP/1.1` or `application/json`.
 const MAX_HARMLESS_BYTES: usize = 5;
@@ -61,14 +62,11 @@ fn push_origin(text: &mut String, word: &str) {
     if follows_scheme && !head.contains('@') {
         text.extend([head, slashes]);
         let (authority, rest) = after_slashes.split_at(find_separator(after_slashes));
-        let host = host_of(authority, rest);
-        let is_in_host = |c: char| c.is_alphanumeric() || "-._:[]".contains(c);
-        text.push_str(host.split(|c| !is_in_host(c)).next().unwrap_or_default());
+        push_host(text, authority, rest, |c| c.is_alphanumeric() || "-._:[]".contains(c));
     } else if is_harmless(head, tail) {
         text.push_str(word);
     } else {
-        let host = host_of(head, tail);
-        text.push_str(if host.is_empty() { HIDDEN } else { host });
+        push_host(text, head, tail, |_| true);
     }
 }
 
@@ -87,12 +85,24 @@ fn find_separator(word: &str) -> usize {
     (0..end).find(is_separator).unwrap_or(end)
 }
 
-/// Drops the user and the password. One with a slash in it ends only in `rest`, so that no host is known.
-fn host_of<'a>(authority: &'a str, rest: &str) -> &'a str {
-    match authority.rsplit_once('@') {
-        Some((_, host)) => host,
-        None if rest.contains('@') && authority.contains(':') => "",
+/// Appends the host in `authority`, and marks what is left out: a user and a password, and all after the host.
+fn push_host(text: &mut String, authority: &str, rest: &str, is_in_host: fn(char) -> bool) {
+    let host = match authority.rsplit_once('@') {
+        Some((_, host)) => {
+            text.extend([HIDDEN, "@"]);
+            host
+        }
+        // A password with a slash in it ends only in `rest`, so that no host is known.
+        None if rest.contains('@') && authority.contains(':') => return text.push_str(HIDDEN),
         None => authority,
+    };
+    if let Some(end) = host.find(|c| !is_in_host(c)) {
+        return text.extend([&host[..end], HIDDEN]);
+    }
+    let secret = rest.strip_prefix(['/', '?', '#']).unwrap_or(rest);
+    text.extend([host, &rest[..rest.len() - secret.len()]]);
+    if !secret.is_empty() {
+        text.push_str(HIDDEN);
     }
 }
 
@@ -113,18 +123,28 @@ mod tests {
     #[test]
     fn only_the_origin_of_a_url_is_left() {
         for (error, stored) in [
-            ("for url (https://h.example/T0/secret): refused", "for url (https://h.example): refused"),
-            ("https://ann:secret@h.example:8443/a?b#c", "https://h.example:8443"),
-            ("http://[::1]:80/secret and HTTPS://H?secret", "http://[::1]:80 and HTTPS://H"),
-            ("\"https://h.example#secret\",\nhttp://b/secret.", "\"https://h.example\",\nhttp://b."),
-            ("https://h.example;secret", "https://h.example"),
-            ("https://secret@h.example", "https://h.example"),
-            ("https://ann:se/cret@h.example/a", "https://"),
-            ("https://se%2Fcret@h.example/a se%2Fcret@h.example/a", "https://h.example h.example"),
-            ("https://ann:a@se%3Fcret@h.example%2Fsecret", "https://h.example"),
-            ("url=https://bücher.example/secret", "url=https://bücher.example"),
-            (r#"{"url":"https:\/\/h.example\/secret"}"#, r#"{"url":"https:\/\/h.example"}"#),
-            (r"https:\\h.example\a@secret", r"https:\\h.example"),
+            (
+                "for url (https://h.example/T0/secret): refused",
+                "for url (https://h.example/<hidden>): refused",
+            ),
+            ("https://ann:secret@h.example:8443/a?b#c", "https://<hidden>@h.example:8443/<hidden>"),
+            (
+                "http://[::1]:80/secret and HTTPS://H?secret",
+                "http://[::1]:80/<hidden> and HTTPS://H?<hidden>",
+            ),
+            (
+                "\"https://h.example#secret\",\nhttp://b/secret.",
+                "\"https://h.example#<hidden>\",\nhttp://b/<hidden>.",
+            ),
+            ("https://h.example;secret", "https://h.example<hidden>"),
+            ("https://secret@h.example", "https://<hidden>@h.example"),
+            ("https://ann:se/cret@h.example/a", "https://<hidden>"),
+            ("https://se%2Fcret@h.example/a", "https://<hidden>@h.example/<hidden>"),
+            ("se%2Fcret@h.example/a", "<hidden>@h.example/<hidden>"),
+            ("https://ann:a@se%3Fcret@h.example%2Fsecret", "https://<hidden>@h.example<hidden>"),
+            ("url=https://bücher.example/secret", "url=https://bücher.example/<hidden>"),
+            (r#"{"url":"https:\/\/h.example\/secret"}"#, r#"{"url":"https:\/\/h.example<hidden>"}"#),
+            (r"https:\\h.example\a@secret", r"https:\\h.example<hidden>"),
         ] {
             assert_eq!(storable(error), stored);
         }
@@ -133,19 +153,28 @@ mod tests {
     #[test]
     fn a_url_needs_no_valid_scheme() {
         for (error, stored) in [
-            ("builder error for url (h.example/T0/secret)", "builder error for url (h.example)"),
-            ("htps:/h.example/secret", "htps:/h.example"),
-            ("https//h.example/secret", "https//h.example"),
-            ("://h.example/secret //h.example/secret", "://h.example //h.example"),
-            ("h.example//secret", "h.example"),
-            ("localhost:80/abc localhost/abc hooks/secret hooks/a/b", "localhost:80 localhost hooks hooks"),
-            ("h.example?key=secret", "h.example"),
-            ("ann:secret@h.example ann:secret@h.example/a", "h.example h.example"),
-            ("Cannot POST /hooks/secret or /abc", "Cannot POST <hidden> or <hidden>"),
-            ("https%3A%2F%2Fh.example%2Fsecret", "https%3A"),
+            ("builder error for url (h.example/T0/secret)", "builder error for url (h.example/<hidden>)"),
+            ("htps:/h.example/secret", "htps:/h.example/<hidden>"),
+            ("https//h.example/secret", "https//h.example/<hidden>"),
+            ("://h.example/secret //h.example/secret", "://h.example/<hidden> //h.example/<hidden>"),
+            ("h.example//secret", "h.example/<hidden>"),
+            ("localhost:80/abc localhost/abc", "localhost:80/<hidden> localhost/<hidden>"),
+            ("hooks/secret hooks/a/b", "hooks/<hidden> hooks/<hidden>"),
+            ("h.example?key=secret", "h.example?<hidden>"),
+            ("ann:secret@h.example ann:secret@h.example/a", "<hidden>@h.example <hidden>@h.example/<hidden>"),
+            ("Cannot POST /hooks/secret or /abc", "Cannot POST /<hidden> or /<hidden>"),
+            ("https%3A%2F%2Fh.example%2Fsecret", "https%3A<hidden>"),
         ] {
             assert_eq!(storable(error), stored);
         }
+    }
+
+    #[test]
+    fn a_cut_in_a_word_that_is_no_url_is_marked_too() {
+        assert_eq!(
+            storable("only 100/minute, as DD/MM/YYYY; unknown zone Europe/Berlin"),
+            "only 100/<hidden>, as DD/<hidden>; unknown zone Europe/<hidden>"
+        );
     }
 
     #[test]
@@ -165,6 +194,7 @@ mod tests {
         for error in [
             "",
             "an I/O error (os error 111): why? HTTP/1.1 503, application/json, try #2 of 1 / 2",
+            "no route to https://h.example or http://h.example:80/",
             "550 <ann@h.example>: no such user",
             r#"the body is "a \"b\"\n" for `Vec<u8>`; query: none"#,
         ] {

@@ -21,7 +21,7 @@ fn each_kind_of_failure_parks_only_its_key_and_says_why() {
         sleep(SETTLE).await;
 
         for (key, error) in [
-            ("dead", "https://hooks.example has refused"),
+            ("dead", "https://hooks.example/<hidden> has refused"),
             ("hang", "the call has not returned within 5s"),
             ("panic", "the call panicked: as the receiver has asked"),
             ("odd", "does not decode as `u64`"),
