@@ -30,6 +30,8 @@ pub mod forget;
 pub mod format;
 pub mod handoff;
 #[doc(hidden)]
+pub mod json;
+#[doc(hidden)]
 pub mod lease;
 mod machines;
 pub mod memory;

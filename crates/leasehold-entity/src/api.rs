@@ -8,7 +8,6 @@ mod dropped;
 pub(crate) mod entity;
 pub(crate) mod history;
 pub(crate) mod host;
-mod inspect;
 mod json;
 mod kept;
 mod mismatch;

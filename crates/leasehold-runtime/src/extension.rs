@@ -28,6 +28,7 @@ pub use crate::{
     unfit::Unfit,
 };
 pub use entities::{Handler, HandlerActor, Input};
+pub use leasehold_core::json;
 pub use plain::{Notices, Plain};
 
 use crate::{

@@ -483,7 +483,8 @@ impl Term {
     /// ```
     ///
     /// # Errors
-    /// [`EncodeError`] if the value cannot be written as JSON, or is too large. An earlier note is kept.
+    /// [`EncodeError`] if the value is too large, or would not come back from JSON as it is, like a NaN or
+    /// `Some(None)`. An earlier note is kept.
     pub fn leave_as<T: Serialize + ?Sized>(&self, version: u32, value: &T) -> Result<(), EncodeError> {
         self.claim.leave_note(Note::encode(self.fence(), version, value)?)?;
         Ok(())

@@ -40,9 +40,26 @@
 //! | the name of a topic or a consumer | 1 to 80 bytes, without control characters or a space at either end |
 //! | the name of a consumer | does not begin with `relay:`, and is no address with a password |
 //! | a key | up to 1,024 bytes, without NUL; it may be empty |
-//! | a value | up to 1 MiB of JSON |
+//! | a value | up to 1 MiB of JSON, with up to 127 levels; see also [values](#values) |
 //! | a consumer's shards | a power of two, up to 256 |
 //! | a batch | the consumer's [number of records](crate::feed::Consumer::batch), and about 4 MiB of values |
+//!
+//! # Values
+//! A value arrives as it was appended, floats included. So `append` refuses one that would change, or that its own
+//! type could not read:
+//!
+//! * A NaN, an infinity, or a `Some` of nothing, such as `Some(None)` or `Some(())`. JSON writes each as `null`. If
+//!   your deserializer restores `Some(None)`, write it as `None` with `serialize_with`, as `serde_with`'s
+//!   `double_option` does.
+//! * Under `#[serde(tag)]` without `content`, a 128-bit integer, or a map whose keys are not strings.
+//!
+//! `append` sees only what `Serialize` shows. It cannot know a deserializer of your own, or that a part has
+//! `#[serde(untagged)]` or `#[serde(flatten)]`, under which serde reads no such integers and keys either. An untagged
+//! enum arrives as its first variant that fits.
+//!
+//! A value that does not decode stalls its shard, or parks its key. The error has the field's path and what was
+//! expected, but no data: the key of a map is shown as `*`, and an unknown variant or field is not named. To find
+//! the path, parts of the value are decoded again. With `panic = "abort"`, the error has a position in its place.
 //!
 //! # Delay and cost
 //! While a replica consumes, it looks for new records with one request for all topics of a database. Use clones of

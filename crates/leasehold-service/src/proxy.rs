@@ -267,7 +267,7 @@ impl<P: Protocol> Proxy<P> {
         let target = &*self.hub.target;
         let started_at = Instant::now();
         // The braces move the request, so that it is freed before the call waits.
-        let encode_result = wire::encode(&{ request }, target.limits.message_bytes);
+        let encode_result = wire::encode_message(&{ request }, target.limits.message_bytes);
         let method = target.protocol.method(encode_result.as_deref().unwrap_or_default());
 
         let span = tracing::info_span!(

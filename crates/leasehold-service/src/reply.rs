@@ -16,7 +16,7 @@ use crate::{
     wire::{self, Metadata},
 };
 use bytes::Bytes;
-use leasehold::store::Grant;
+use leasehold::{extension::json, store::Grant};
 use serde::{
     Deserialize, Deserializer, Serialize, Serializer,
     de::{Error, IgnoredAny, Unexpected},
@@ -64,14 +64,14 @@ impl<T> Reply<T> {
         Self { port: None, value: PhantomData }
     }
 
-    /// Sends the answer to the caller. If the lease is lost by now, or the value is too large, the caller
-    /// gets an error instead.
+    /// Sends the answer to the caller. If the lease is lost by now, or the value is too large or would not
+    /// arrive as it is, like a NaN or `Some(None)`, the caller gets an error instead.
     pub fn send(self, value: T)
     where
         T: Serialize,
     {
         if let Some(port) = self.port {
-            port.answer(|limit| wire::encode(&value, limit));
+            port.answer(|limit| wire::encode_reply(&value, limit));
         }
     }
 
@@ -367,9 +367,16 @@ pub(crate) fn decode_request<T: serde::de::DeserializeOwned>(
             OFFERED_PORT.set(PortOffer::NotDecoding);
         }
     }
-    let _reset = Reset;
+    let reset = Reset;
     OFFERED_PORT.set(PortOffer::Available(port));
-    let request = wire::decode(json)?;
+    let request = match json::parse(json) {
+        Ok(request) => request,
+        Err(error) => {
+            // The search for the faulty field decodes the request again, and must not meet the offer.
+            drop(reset);
+            return Err(Reason::Malformed(json::mismatch::<T>(json, &error)));
+        }
+    };
     let unused_port = match OFFERED_PORT.replace(PortOffer::NotDecoding) {
         PortOffer::Available(port) => Some(port),
         PortOffer::NotDecoding | PortOffer::Unavailable => None,

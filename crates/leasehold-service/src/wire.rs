@@ -24,6 +24,7 @@ use crate::{CallError, Reason};
 use bytes::{Buf, BufMut, Bytes};
 use leasehold::{
     Fence, LeaseName, ReplicaId,
+    extension::json,
     store::{AttemptId, TraceContext},
 };
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
@@ -354,7 +355,24 @@ pub(crate) fn decode_failure(json: &[u8], text: &str) -> Option<CallError> {
 
 /// Encodes `value` as JSON. Fails if it cannot be serialized, or exceeds `limit` bytes.
 pub(crate) fn encode<T: Serialize>(value: &T, limit: usize) -> Result<Bytes, Reason> {
-    let json = serde_json::to_vec(value).map_err(|error| Reason::Malformed(error.to_string()))?;
+    within_limit(serde_json::to_vec(value), limit)
+}
+
+/// Like [`encode`], but also fails if the user's request or event would arrive changed.
+pub(crate) fn encode_message<T: Serialize + DeserializeOwned>(
+    value: &T,
+    limit: usize,
+) -> Result<Bytes, Reason> {
+    within_limit(json::to_sent_as_same_type(value), limit)
+}
+
+/// Like [`encode_message`], for a reply, whose type the leader need not be able to read.
+pub(crate) fn encode_reply<T: Serialize>(value: &T, limit: usize) -> Result<Bytes, Reason> {
+    within_limit(json::to_sent(value), limit)
+}
+
+fn within_limit(json: serde_json::Result<Vec<u8>>, limit: usize) -> Result<Bytes, Reason> {
+    let json = json.map_err(|error| Reason::Malformed(error.to_string()))?;
     if json.len() > limit {
         return Err(Reason::TooLarge { bytes: json.len(), limit });
     }
@@ -363,20 +381,7 @@ pub(crate) fn encode<T: Serialize>(value: &T, limit: usize) -> Result<Bytes, Rea
 
 /// Decodes JSON. The error omits the offending value, which may be a secret.
 pub fn decode<T: DeserializeOwned>(json: &[u8]) -> Result<T, Reason> {
-    // Validating the whole input as UTF-8 once is faster than letting serde_json validate each string.
-    let value = str::from_utf8(json).map_or_else(|_| serde_json::from_slice(json), serde_json::from_str);
-    value.map_err(|error| malformed(std::any::type_name::<T>(), &error))
-}
-
-fn malformed(expected_type: &str, error: &serde_json::Error) -> Reason {
-    // Most messages of serde quote a value, which may be a secret. Keep only the parts that quote none.
-    let text = error.to_string();
-    let detail = match text.rsplit_once(", expected ") {
-        Some((_, expected)) => format!("expected {expected:.300}"),
-        None if text.starts_with("missing field") || !error.is_data() => text,
-        None => format!("an invalid value at column {}", error.column()),
-    };
-    Reason::Malformed(format!("not a `{expected_type}`: {detail}"))
+    json::parse(json).map_err(|error| Reason::Malformed(json::mismatch::<T>(json, &error)))
 }
 
 /// Passes the messages of a stream on as they are.

@@ -7,6 +7,7 @@ mod formats;
 mod gates;
 mod grant;
 mod handoff;
+mod json;
 mod properties;
 mod public_types;
 mod requests;

@@ -70,3 +70,16 @@ fn what_is_too_large_or_no_json_is_refused() {
     let error = Note::encode(fence(7), 1, &keys_are_lists).unwrap_err();
     assert!(matches!(error, EncodeError::Shape(_)), "{error:?}");
 }
+
+#[test]
+fn a_value_that_would_come_back_changed_is_refused() {
+    let error = Note::encode(fence(7), 1, &Some(f64::INFINITY)).unwrap_err();
+    assert!(matches!(error, EncodeError::Shape(_)), "{error:?}");
+}
+
+#[test]
+fn a_value_that_does_not_fit_says_where_and_why() {
+    let note = Note::encode(fence(7), 2, &BTreeMap::from([("part", "secret")])).unwrap();
+    let error = note.decode::<Progress>(2).unwrap_err().to_string();
+    assert!(error.ends_with("at `body.part`: invalid type: string, expected u32"), "{error}");
+}

@@ -6,7 +6,7 @@
 //! the changes of entities.
 
 use super::{
-    json::{parse, round_trip},
+    json::round_trip,
     mismatch::{Comparison, Mismatches},
     outbox::{Outbox, message_body},
     reading::dropped_of_checkpoint,
@@ -21,6 +21,7 @@ use crate::{
 };
 use leasehold::{
     Semaphore, Term,
+    extension::json,
     extension::{self, StopRequest},
 };
 use serde::{Serialize, de::DeserializeOwned};
@@ -270,7 +271,9 @@ pub(crate) fn parse_saved<T: DeserializeOwned>(
     version: u32,
 ) -> Result<T, StorageError> {
     let read = match saved.version {
-        found if found == i64::from(version) => read_row(&saved.json, parse::<T>).map(|row| row.value),
+        found if found == i64::from(version) => read_row(&saved.json, json::parse::<T>)
+            .map(|row| row.value)
+            .map_err(|error| json::mismatch::<T>(&saved.json, &error)),
         found => Err(format!("it has version {found}, not {version}")),
     };
     read.map_err(|why| StorageError::Unreadable(format!("the checkpoint of {lease} cannot be read: {why}")))
@@ -395,7 +398,7 @@ impl Checkpoint {
             return Ok(PreviousRow::default());
         }
         // A value that is not a `T` is replaced on purpose.
-        let Ok(ParsedRow { value, json, refused }) = read_row(&saved.json, parse::<T>) else {
+        let Ok(ParsedRow { value, json, refused }) = read_row(&saved.json, json::parse::<T>) else {
             return Ok(PreviousRow::default());
         };
         self.mismatches.log_lost("checkpoint", &refused);

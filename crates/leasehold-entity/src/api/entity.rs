@@ -11,7 +11,7 @@ use crate::{
     database::messages::Due,
     key::{CallId, handler::AlarmChange},
 };
-use leasehold::{BoxError, store::AttemptId};
+use leasehold::{BoxError, extension::json, store::AttemptId};
 use leasehold_service::Protocol;
 use serde::{Serialize, de::DeserializeOwned};
 use std::{
@@ -507,7 +507,7 @@ impl<E: Entity> Turn<E> {
     /// # }
     /// ```
     pub fn publish(&mut self, event: &<E::Protocol as Protocol>::Event) {
-        self.effects.publish(serde_json::to_vec(event));
+        self.effects.publish(json::to_sent_as_same_type(event));
     }
 
     /// Adds a value to this turn's entry in the [history](crate::History) of its key. This counts as an

@@ -1,10 +1,9 @@
 //! Reads and writes the JSON of stored values. New JSON is parsed back before it is stored, so that a
 //! program never commits a value that it cannot load.
 
-use super::inspect;
 use crate::MAX_JSON_BYTES;
 use bytes::Bytes;
-use leasehold_service::{Reason, extension::decode};
+use leasehold::extension::json;
 use serde::{Serialize, de::DeserializeOwned};
 
 /// The initial capacity of a buffer for JSON whose length is unknown, as in `serde_json::to_vec`.
@@ -12,10 +11,7 @@ pub(crate) const INITIAL_CAPACITY: usize = 128;
 
 /// Parses JSON. The error quotes nothing of the input, so it is safe to log.
 pub(crate) fn parse<T: DeserializeOwned>(json: &[u8]) -> Result<T, String> {
-    decode(json).map_err(|reason| match reason {
-        Reason::Malformed(why) => why,
-        other => other.to_string(),
-    })
+    json::parse(json).map_err(|error| json::mismatch::<T>(json, &error))
 }
 
 /// Serializes a value for storage, and checks its size and that it can be read back. `what` names the value
@@ -42,24 +38,17 @@ pub(crate) fn round_trip_if_changed<T: Serialize + DeserializeOwned>(
     let mut json = Vec::with_capacity(previous.map_or(INITIAL_CAPACITY, <[u8]>::len));
     serde_json::to_writer(&mut json, value)
         .map_err(|why| format!("the {what} cannot be written as JSON: {why}"))?;
-    // A `Some` that is written as `null` would silently come back as `None`, so such options are counted
-    // before and after the round trip. Counting visits the whole value, and is skipped if there is no `null`.
-    let has_null = memchr::memmem::find(&json, b"null").is_some();
-    let null_options = if has_null { inspect::null_options(value) } else { 0 };
+    let written = json::inspect_nulls(value, &json);
     let is_unchanged = previous == Some(&json);
-    if is_unchanged && null_options == 0 {
+    if is_unchanged && !written.has_lossy_nulls() {
         return Ok(None);
     }
     check_size(what, json.len())?;
     // Some JSON cannot be read again. A NaN, for example, is written as `null`.
     let read_back = parse::<T>(&json).map_err(|why| format!("the {what} could not be read again: {why}"))?;
-    // A custom deserializer may restore such options, so fail only if some have been lost.
-    if null_options > 0 && inspect::null_options(&read_back) < null_options {
-        return Err(format!(
-            "the {what} has a `Some` that JSON writes as `null`, such as `Some(None)` or `Some(f64::NAN)`; it would be read again \
-             as `None`"
-        ));
-    }
+    written
+        .ensure_restored(&read_back)
+        .map_err(|why| format!("the {what} cannot be written as JSON: {why}"))?;
     if is_unchanged {
         return Ok(None);
     }

@@ -5,12 +5,12 @@
 
 use super::{
     dropped::{self, Dropped, Program, is_like_name},
-    inspect,
     json::parse,
     mismatch::{Comparison, Confidence, Finding},
     refused::{ParsedRow, read_row},
 };
 use crate::{Entity, Task, database::State, error::with_causes};
+use leasehold::extension::json;
 use leasehold_service::Protocol;
 use serde::{
     Serialize,
@@ -20,20 +20,31 @@ use serde::{
 /// Reads a state, and upgrades it if necessary. Preserved fields that make it unreadable are left out: see
 /// [`read_row`].
 pub(super) fn read_state<E: Entity>(State { version, json }: &State) -> Result<ParsedRow<E>, String> {
-    read_row(json, |json| read_version(*version, json))
-        .map_err(|why| format!("the stored state, of version {version}, cannot be read: {why}"))
+    read_row(json, |json| read_version(*version, json)).map_err(|failure| {
+        let why = match failure {
+            ReadFailure::Json(error) => json::mismatch::<E>(json, &error),
+            ReadFailure::Other(why) => why,
+        };
+        format!("the stored state, of version {version}, cannot be read: {why}")
+    })
+}
+
+/// Why a state was not read. Probes fail often, and explaining an error of JSON takes further reads.
+enum ReadFailure {
+    Json(serde_json::Error),
+    Other(String),
 }
 
 /// Deserializes a state of `version`, through [`Entity::upgrade`] if that is an older one.
-fn read_version<E: Entity>(version: i64, json: &[u8]) -> Result<E, String> {
+fn read_version<E: Entity>(version: i64, json: &[u8]) -> Result<E, ReadFailure> {
     let newest = E::READS_UP_TO.max(E::VERSION);
     match u32::try_from(version) {
         Ok(old) if old < E::VERSION => {
-            let json = str::from_utf8(json).map_err(|error| error.to_string())?;
-            E::upgrade(old, json).map_err(|error| with_causes(&*error))
+            let json = str::from_utf8(json).map_err(|error| ReadFailure::Other(error.to_string()))?;
+            E::upgrade(old, json).map_err(|error| ReadFailure::Other(with_causes(&*error)))
         }
-        Ok(known) if known <= newest => parse(json),
-        _ => Err(format!("this program reads versions up to {newest}")),
+        Ok(known) if known <= newest => json::parse(json).map_err(ReadFailure::Json),
+        _ => Err(ReadFailure::Other(format!("this program reads versions up to {newest}"))),
     }
 }
 
@@ -102,7 +113,7 @@ pub(super) fn dropped_of_state<E: Entity>(
     }
     let program = Program {
         rewrite: &|json| serde_json::to_vec(&read_version::<E>(version, json.as_bytes()).ok()?).ok(),
-        names: &|| inspect::names(entity),
+        names: &|| json::names(entity),
         removed: E::REMOVED_FIELDS,
         // An `upgrade` may deliberately merge several variants into one.
         must_keep_variants: !is_upgraded,
@@ -147,8 +158,8 @@ fn dropped_of<T: Serialize + DeserializeOwned>(
 ) -> Comparison {
     let Ok(written) = serde_json::to_vec(value) else { return Comparison::default() };
     let program = Program {
-        rewrite: &|json| serde_json::to_vec(&parse::<T>(json.as_bytes()).ok()?).ok(),
-        names: &|| inspect::names(value),
+        rewrite: &|json| serde_json::to_vec(&json::parse::<T>(json.as_bytes()).ok()?).ok(),
+        names: &|| json::names(value),
         removed,
         must_keep_variants: false,
     };

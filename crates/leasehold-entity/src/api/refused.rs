@@ -35,10 +35,10 @@ struct KeptField {
 
 /// Reads a row with all kept fields that `read` accepts. If leaving fields out does not help, returns the
 /// error from reading the whole row.
-pub(super) fn read_row<T>(
+pub(super) fn read_row<T, E>(
     stored: &Bytes,
-    read: impl Fn(&[u8]) -> Result<T, String>,
-) -> Result<ParsedRow<T>, String> {
+    read: impl Fn(&[u8]) -> Result<T, E>,
+) -> Result<ParsedRow<T>, E> {
     match read(stored) {
         Ok(value) => Ok(ParsedRow { value, json: stored.clone(), refused: Vec::new() }),
         Err(why) => root(stored).and_then(|row| read_without_refused(row, read)).ok_or(why),
@@ -46,7 +46,7 @@ pub(super) fn read_row<T>(
 }
 
 /// Reads `row` without its refused fields. Returns `None` if kept fields are not what makes it unreadable.
-fn read_without_refused<T>(row: &str, read: impl Fn(&[u8]) -> Result<T, String>) -> Option<ParsedRow<T>> {
+fn read_without_refused<T, E>(row: &str, read: impl Fn(&[u8]) -> Result<T, E>) -> Option<ParsedRow<T>> {
     // Remember the last accepted value. It belongs to the JSON that `find_refused` returns.
     let mut value = None;
     let mut accepts = |json: &[u8]| {

@@ -3,7 +3,7 @@
 
 use super::{entity::LONGEST_DELAY, runner::Setup};
 use crate::{Entity, TARGET, key::handler::RunContext, lock};
-use leasehold::BoxError;
+use leasehold::{BoxError, extension::json};
 use leasehold_service::Protocol;
 use serde::{Serialize, de::DeserializeOwned};
 use std::{fmt, sync::Arc, time::Duration};
@@ -139,7 +139,7 @@ impl<E: Entity> Run<E> {
     /// its events are dropped. If an event exceeds 256 KiB as JSON or cannot be serialized, a warning is
     /// logged and subscribers receive a gap instead.
     pub fn publish(&self, event: &<E::Protocol as Protocol>::Event) {
-        match serde_json::to_vec(event) {
+        match json::to_sent_as_same_type(event) {
             Ok(json) if json.len() <= crate::MAX_JSON_BYTES => {
                 self.context.events.publish(&json.into());
             }

@@ -5,12 +5,12 @@
 
 use super::{
     dropped::Blank,
-    json::parse,
     kept::{CarriedOver, Rewrite, carry_over},
     mismatch::{Comparison, Mismatches},
 };
 use crate::MAX_JSON_BYTES;
 use bytes::Bytes;
+use leasehold::extension::json;
 use serde::{Serialize, de::DeserializeOwned};
 
 /// The row that a write replaces.
@@ -58,7 +58,7 @@ pub(super) fn new_row<T: Serialize + DeserializeOwned>(
     // A row with added blanks is acceptable if it is within the size limit, causes no new findings, and the
     // program ignores each added field.
     let is_acceptable = |row: &[u8], added_blanks: usize| {
-        let Ok(parsed) = parse::<T>(row) else { return false };
+        let Ok(parsed) = json::parse::<T>(row) else { return false };
         let Ok(rewritten) = serde_json::to_vec(&parsed) else { return false };
         let comparison = compare(row, &parsed, &rewritten);
         row.len() <= MAX_JSON_BYTES

@@ -39,7 +39,7 @@ async fn a_turn_that_fails_changes_nothing_and_ends_no_term(cluster: Cluster) {
         assert_failed(call!(ada, Msg::Try, then), cause);
     }
     // Its JSON is that of the state before.
-    assert_failed(ada.tell(Msg::SetDiscountToNan).await, "read again as `None`");
+    assert_failed(ada.tell(Msg::SetDiscountToNan).await, "its field `discount` has a NaN");
     assert_eq!(add(&ada, "milk").await, Ok(2));
     assert_eq!((cluster.stored("ada"), cluster.sql(TERMS)), (vec!["tea".into(), "milk".into()], terms));
 }

@@ -167,16 +167,21 @@ mod tests {
             call.retry_in(LIMIT);
             Err(RequestError("no route to http://proxy:8080/?key=secret".into()).into())
         });
-        let error = "error sending request for url (https://hooks.example): no route to http://proxy:8080";
+        let error = "error sending request for url (https://hooks.example/<hidden>): no route to http://proxy:8080/<hidden>";
         assert_eq!(failure.await, CallFailure { error: error.to_owned(), retry_in: Some(LIMIT) });
     }
 
     #[tokio::test(start_paused = true)]
     async fn a_timeout_and_a_bad_value_say_why_without_the_value() {
         assert_eq!(failure_of("1", |_| pending()).await.error, "the call has not returned within 3s");
-        for value in ["\"secret\"", "secret"] {
+        for (value, why) in [
+            ("\"secret\"", "invalid type: string, expected u64"),
+            ("null", "invalid type: null, expected u64"),
+            ("secret", "expected value at line 1 column 1"),
+        ] {
             let error = failure_of(value, async |_| Ok(())).await.error;
-            assert!(error.contains("does not decode as `u64`") && !error.contains("secret"), "{error}");
+            assert!(error.contains(&format!("does not decode as `u64`: {why};")), "{error}");
+            assert!(!error.contains("secret"), "{error}");
         }
     }
 
@@ -194,7 +199,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_panic_anywhere_in_the_users_code_is_a_failure() {
         let error = failure_of("1", async |_| panic!("at https://h.example/secret")).await.error;
-        assert_eq!(error, "the call panicked: at https://h.example");
+        assert_eq!(error, "the call panicked: at https://h.example/<hidden>");
         let before_future = |_| -> std::future::Ready<_> { panic!("early") };
         assert_eq!(failure_of("1", before_future).await.error, "the call panicked: early");
         let error = failure_of("1", async |_| Err(Explosive.into())).await.error;

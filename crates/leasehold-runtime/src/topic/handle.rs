@@ -60,7 +60,7 @@ pub struct Monitor {
 /// An ordered log in the database `D`, with values of the type `T`. Clones are cheap.
 ///
 /// Values are stored as JSON. Producers and consumers may use different types, if each consumer's type reads all
-/// that was ever appended. Note that JSON has no NaN or infinity, which are written as `null`.
+/// that was ever appended. A value that JSON would change, such as a NaN, is [refused](super#values).
 ///
 /// No method needs a term, or has a time limit beyond that of the database's client.
 pub struct Topic<D, T> {

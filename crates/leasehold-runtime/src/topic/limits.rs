@@ -1,4 +1,4 @@
-//! Checks names and sizes before anything is sent, and names the group of a subscription.
+//! Checks names, sizes and values before anything is sent, and names the group of a subscription.
 //!
 //! An invalid name or key may be anything, so no error quotes it.
 
@@ -10,6 +10,7 @@ use leasehold_core::{
         relay::PREFIX,
         topic::{MAX_KEY_BYTES, MAX_NAME_BYTES, MAX_SHARDS, MAX_VALUE_BYTES, NewRecord},
     },
+    json,
 };
 use serde::Serialize;
 
@@ -90,8 +91,8 @@ pub(super) fn new_record(topic: &str, key: &str, value: &impl Serialize) -> Resu
     if key.contains('\0') {
         return Err(refuse("a key must not contain NUL".to_owned()));
     }
-    let value =
-        serde_json::to_string(value).map_err(|error| refuse(format!("the value is no JSON: {error}")))?;
+    let value = json::to_stored(value)
+        .map_err(|error| refuse(format!("the value cannot be written as JSON: {error}")))?;
     if value.len() > MAX_VALUE_BYTES {
         return Err(refuse(format!(
             "a value may have {MAX_VALUE_BYTES} bytes of JSON, but has {}; store it in a table, and append its id",
@@ -151,6 +152,31 @@ mod tests {
                 assert!(groups.insert(group));
             }
         }
+    }
+
+    #[test]
+    fn a_value_that_would_not_arrive_as_it_is_is_refused() {
+        #[derive(Serialize)]
+        #[serde(tag = "type")]
+        enum Order<T> {
+            Placed { price: T },
+        }
+        fn refusal(price: impl Serialize) -> String {
+            let error = new_record("t", "k", &Order::Placed { price }).map(drop).unwrap_err();
+            assert_eq!(error.kind(), TopicErrorKind::Invalid);
+            error.to_string()
+        }
+        for refusal in [
+            refusal(f64::NAN),
+            refusal(Some(f64::INFINITY)),
+            refusal(Some(None::<u8>)),
+            refusal(1_u128),
+            refusal(std::collections::BTreeMap::from([(1, 2)])),
+        ] {
+            assert!(refusal.contains("its field `price`"), "{refusal}");
+        }
+        let deep = (0..130).fold(serde_json::json!(1), |inner, _| serde_json::json!([inner]));
+        assert!(refusal(deep).contains("131 levels"));
     }
 
     #[test]

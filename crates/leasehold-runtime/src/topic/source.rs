@@ -19,6 +19,7 @@ use leasehold_core::{
         relay::Queues,
         topic::{Offset, Read, SPLIT, Shard, StoredRecord},
     },
+    json,
     sync::lock,
 };
 use serde::de::DeserializeOwned;
@@ -268,7 +269,7 @@ pub(crate) fn decode<T: DeserializeOwned>(stored: StoredRecord) -> Result<Record
             "the value of record {} (id {id}) does not decode as `{}`: {}; another release may read it",
             offset.number,
             type_name::<T>(),
-            without_data(&error)
+            json::explain::<T>(value.as_bytes(), &error)
         );
         BadRecord { message, offset: offset.to_string() }
     })?;
@@ -276,15 +277,6 @@ pub(crate) fn decode<T: DeserializeOwned>(stored: StoredRecord) -> Result<Record
     record.time = Some(added_at);
     record.trace = trace;
     Ok(record)
-}
-
-/// Most errors quote the value, and this text is stored and logged. The name of a missing field is from the type.
-fn without_data(error: &serde_json::Error) -> String {
-    let text = error.to_string();
-    if text.starts_with("missing field `") {
-        return text;
-    }
-    format!("a mismatch at line {} column {}", error.line(), error.column())
 }
 
 impl<D, T> fmt::Debug for ShardSource<D, T> {

@@ -76,7 +76,8 @@ impl<P: Protocol> Publisher<P> {
     /// too far behind gets a [`Gap`](crate::Gap). Events are kept in memory only.
     ///
     /// # Errors
-    /// [`PublishError`] if the term is over, or the event is too large or cannot be written as JSON.
+    /// [`PublishError`] if the term is over, or the event is too large or would not arrive as it is,
+    /// like a NaN or `Some(None)`.
     pub fn publish(&self, event: &P::Event) -> Result<(), PublishError> {
         self.push(self.encode(event)?)
     }
@@ -165,7 +166,7 @@ impl<P: Protocol> Publisher<P> {
     }
 
     fn encode(&self, event: &P::Event) -> Result<Bytes, PublishError> {
-        wire::encode(event, self.admission.line.term.max_bytes).map_err(PublishError::Invalid)
+        wire::encode_message(event, self.admission.line.term.max_bytes).map_err(PublishError::Invalid)
     }
 
     fn encode_with_key(&self, key: &str, event: &P::Event) -> Result<Bytes, PublishError> {

@@ -42,3 +42,4 @@ mod telemetry;
 mod tls;
 mod trees;
 mod typed;
+mod values;

@@ -5,7 +5,7 @@
 //! from a missing one.
 
 use super::{Note, NoteTooLarge};
-use crate::Fence;
+use crate::{Fence, json};
 use serde::{
     Deserialize, Serialize,
     de::{DeserializeOwned, IgnoredAny},
@@ -31,7 +31,7 @@ pub enum EncodeError {
     #[error(transparent)]
     TooLarge(#[from] NoteTooLarge),
     /// The value cannot be written as JSON, for example because it is a map whose keys are neither strings
-    /// nor numbers.
+    /// nor numbers, or it would not come back as it is, like a NaN.
     #[error("the value cannot be written as JSON: {0}")]
     Shape(#[source] serde_json::Error),
 }
@@ -40,12 +40,14 @@ crate::debug_as_message!(EncodeError);
 
 /// A note exists, but could not be decoded as the requested type and version.
 #[derive(Clone, PartialEq, Eq, thiserror::Error)]
-#[error("the note left under fence {} ({} bytes) cannot be read: {fault}", .note.from(), .note.bytes().len())]
+#[error("the note left under fence {} ({} bytes) cannot be read: {fault}{detail}", .note.from(), .note.bytes().len())]
 pub struct UnreadableNote {
     /// The note.
     pub note: Note,
     /// Why the note cannot be read.
     pub fault: NoteFault,
+    /// The end of the message, with the field that does not fit and the reason. It may be empty.
+    detail: String,
 }
 
 crate::debug_as_message!(UnreadableNote);
@@ -84,14 +86,14 @@ impl Note {
     /// term.
     ///
     /// Use a new version for each change that an older program would misread. A new field with a default
-    /// needs no new version. As always in JSON, a float that is not finite becomes `null`.
+    /// needs no new version.
     ///
     /// # Errors
-    /// [`EncodeError`] if the value cannot be written as JSON, or if the note is larger than
-    /// [`MAX_NOTE_BYTES`](super::MAX_NOTE_BYTES).
+    /// [`EncodeError`] if the value cannot be written as JSON, if it would not come back as it is, like a NaN or
+    /// `Some(None)`, or if the note is larger than [`MAX_NOTE_BYTES`](super::MAX_NOTE_BYTES).
     pub fn encode<T: Serialize + ?Sized>(from: Fence, version: u32, value: &T) -> Result<Self, EncodeError> {
-        let bytes = serde_json::to_vec(&Versioned { version, body: value }).map_err(EncodeError::Shape)?;
-        Ok(Self::new(from, bytes)?)
+        let text = json::to_stored(&Versioned { version, body: value }).map_err(EncodeError::Shape)?;
+        Ok(Self::new(from, text.into_bytes())?)
     }
 
     /// Returns the version of the schema. `None` if the note is plain bytes or is damaged.
@@ -111,7 +113,7 @@ impl Note {
     /// [`UnreadableNote`] if the note is plain bytes or damaged, if it has another version, or if its value
     /// does not fit `T`.
     pub fn decode<T: DeserializeOwned>(&self, version: u32) -> Result<T, UnreadableNote> {
-        let unreadable = |fault| UnreadableNote { note: self.clone(), fault };
+        let unreadable = |fault| UnreadableNote { note: self.clone(), fault, detail: String::new() };
         let Some(found) = self.version() else { return Err(unreadable(NoteFault::Untyped)) };
         if found != version {
             return Err(unreadable(NoteFault::Version { found, wanted: version }));
@@ -119,7 +121,9 @@ impl Note {
         match serde_json::from_slice::<Versioned<T>>(self.bytes()) {
             Ok(note) => Ok(note.body),
             Err(error) => {
-                Err(unreadable(NoteFault::Body { version, line: error.line(), column: error.column() }))
+                let fault = NoteFault::Body { version, line: error.line(), column: error.column() };
+                let detail = format!(": {}", json::explain::<Versioned<T>>(self.bytes(), &error));
+                Err(UnreadableNote { detail, ..unreadable(fault) })
             }
         }
     }
