@@ -1,6 +1,6 @@
 //! A dispatcher of webhooks. It places two orders for each of three customers, and a relay posts them in order. Their
-//! servers are part of this program: ann's accepts all, bob's first asks for a pause, and eve's redirects to a login page.
-//! Neither holds up ann. End it with Ctrl-C, and it lists what still waits for the next start.
+//! servers are part of this program: that of `c17` accepts all, that of `c42` first asks for a pause, and that of `c99`
+//! redirects to a login page. Neither holds up `c17`. End it with Ctrl-C, and it lists what still waits for the next start.
 //!
 //! `cargo run -p services --bin webhooks [STORE]`
 //!
@@ -38,7 +38,7 @@ async fn main() -> Result<(), BoxError> {
     let orders = Database::new(connection).topic::<Order>("orders");
     orders.subscribe_relay("hooks", Start::First).await?;
     for cents in [350, 120] {
-        for customer in ["eve", "bob", "ann"] {
+        for customer in ["c99", "c42", "c17"] {
             // A service would `append` in the transaction that stores the order.
             orders.send(customer, &Order { cents }).await?;
         }
@@ -87,20 +87,20 @@ async fn serve_customers() -> Result<String, BoxError> {
         let id = headers.get("Idempotency-Key").and_then(|id| id.to_str().ok());
         println!("{event} {order}, with the key {}", id.unwrap_or("missing"));
     }
-    let ann = async |headers: HeaderMap, order: String| report("ann accepts", &headers, &order);
-    let bob = async |headers: HeaderMap, order: String| {
+    let c17 = async |headers: HeaderMap, order: String| report("c17 accepts", &headers, &order);
+    let c42 = async |headers: HeaderMap, order: String| {
         if IS_BOB_BUSY.swap(false, Ordering::Relaxed) {
-            report("bob asks for 3 s before", &headers, &order);
+            report("c42 asks for 3 s before", &headers, &order);
             return (StatusCode::TOO_MANY_REQUESTS, [("Retry-After", "3")]).into_response();
         }
-        report("bob accepts", &headers, &order);
+        report("c42 accepts", &headers, &order);
         StatusCode::OK.into_response()
     };
-    let eve = async |headers: HeaderMap, order: String| {
-        report("eve redirects", &headers, &order);
+    let c99 = async |headers: HeaderMap, order: String| {
+        report("c99 redirects", &headers, &order);
         Redirect::to("/login")
     };
-    let app = Router::new().route("/ann", post(ann)).route("/bob", post(bob)).route("/eve", post(eve));
+    let app = Router::new().route("/c17", post(c17)).route("/c42", post(c42)).route("/c99", post(c99));
     let app = app.route("/login", any(async || "Please log in."));
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await?;
     let url = format!("http://{}", listener.local_addr()?);

@@ -17,8 +17,8 @@ fn role_of_mailer() {
     }
 }
 
-fn mails_to(address: &str, mailer: &Process) -> Vec<String> {
-    mailer.stdout().all().iter().filter_map(|line| Some(line.strip_prefix(address)?.to_owned())).collect()
+fn mails_to(key: &str, mailer: &Process) -> Vec<String> {
+    mailer.stdout().all().iter().filter_map(|line| Some(line.strip_prefix(key)?.to_owned())).collect()
 }
 
 #[tokio::test]
@@ -26,15 +26,15 @@ async fn the_program_sends_each_mail_in_order_and_the_next_leader_goes_on() {
     let dir = tempfile::tempdir().unwrap();
     let start = || Process::spawn(Process::role(ROLE).current_dir(&dir)).unwrap();
     let mut first = start();
-    first.line("ann@example.com: Welcome", PATIENCE).await;
+    first.line("c17: Welcome", PATIENCE).await;
     first.signal(Signal::INT);
     first.line("stopped: Clean", PATIENCE).await;
 
     let second = start();
-    let sent = |address| [mails_to(address, &first), mails_to(address, &second)].concat();
-    eventually("bob has all", async || sent("bob@example.com: ").len() >= 4).await;
-    assert_eq!(sent("bob@example.com: "), ["Welcome", "Your order", "Welcome", "Your order"]);
-    assert_eq!(sent("ann@example.com: "), ["Welcome", "Welcome"]);
+    let sent = |key| [mails_to(key, &first), mails_to(key, &second)].concat();
+    eventually("c42 has all", async || sent("c42: ").len() >= 4).await;
+    assert_eq!(sent("c42: "), ["Welcome", "Your order", "Welcome", "Your order"]);
+    assert_eq!(sent("c17: "), ["Welcome", "Welcome"]);
 
     let db = rusqlite::Connection::open(dir.path().join("shop.db")).unwrap();
     db.busy_timeout(PATIENCE).unwrap();

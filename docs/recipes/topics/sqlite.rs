@@ -31,13 +31,13 @@ async fn the_program_counts_each_order_once_and_replays_them() {
         eventually(wanted, async || totals().is_ok_and(|totals| totals == wanted)).await;
     };
     let mut first = start();
-    until("ann 400,bob 120").await;
+    until("c17 400,c42 120").await;
     let _second = start();
-    until("ann 800,bob 240").await;
+    until("c17 800,c42 240").await;
     first.signal(Signal::INT);
     first.line("stopped:", PATIENCE).await;
 
     db.execute_batch("UPDATE total SET cents = 1").unwrap();
     db.execute_batch(&recipe_text!("topic-replay").replace("leasehold.", "leasehold_")).unwrap();
-    until("ann 800,bob 240").await;
+    until("c17 800,c42 240").await;
 }

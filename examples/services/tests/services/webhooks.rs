@@ -20,9 +20,9 @@ fn calls(dispatcher: &Process, event: &str) -> Vec<(String, String)> {
     calls.map(|(order, id)| (order.to_owned(), id.to_owned())).collect()
 }
 
-/// Waits until ann and bob have their orders, and eve was called again. Then stops the program.
+/// Waits until c17 and c42 have their orders, and c99 was called again. Then stops the program.
 async fn finish(dispatcher: &mut Process) {
-    for event in ["ann accepts", "bob accepts", "eve redirects"] {
+    for event in ["c17 accepts", "c42 accepts", "c99 redirects"] {
         eventually(event, async || calls(dispatcher, event).len() >= 2).await;
     }
     dispatcher.signal(Signal::INT);
@@ -35,10 +35,10 @@ async fn each_customer_gets_its_orders_in_order_after_its_pause_and_a_redirect_i
     let dir = tempfile::tempdir().unwrap();
     let begun = Instant::now();
     let mut first = start(dir.path());
-    first.line("bob accepts", PATIENCE).await;
-    assert!(begun.elapsed() >= Duration::from_secs(3), "bob's Retry-After was ignored");
+    first.line("c42 accepts", PATIENCE).await;
+    assert!(begun.elapsed() >= Duration::from_secs(3), "c42's Retry-After was ignored");
     finish(&mut first).await;
-    for event in ["ann accepts", "bob accepts"] {
+    for event in ["c17 accepts", "c42 accepts"] {
         let calls = calls(&first, event);
         assert_eq!(
             Vec::from_iter(calls.iter().map(|call| &call.0)),
@@ -46,16 +46,16 @@ async fn each_customer_gets_its_orders_in_order_after_its_pause_and_a_redirect_i
         );
         assert_ne!(calls[0].1, calls[1].1);
     }
-    assert_eq!(calls(&first, "bob asks for 3 s before"), calls(&first, "bob accepts")[..1]);
-    assert!(first.stdout().text().contains("eve has 2 waiting: the receiver has responded with 303"));
+    assert_eq!(calls(&first, "c42 asks for 3 s before"), calls(&first, "c42 accepts")[..1]);
+    assert!(first.stdout().text().contains("c99 has 2 waiting: the receiver has responded with 303"));
 
-    // The next start has new orders, and goes on with eve's first.
+    // The next start has new orders, and goes on with c99's first.
     let mut second = start(dir.path());
     finish(&mut second).await;
-    let redirected = [calls(&first, "eve redirects"), calls(&second, "eve redirects")].concat();
+    let redirected = [calls(&first, "c99 redirects"), calls(&second, "c99 redirects")].concat();
     assert!(redirected.iter().all(|call| *call == redirected[0]), "{redirected:?}");
-    assert_eq!(calls(&second, "ann accepts").len(), 2);
-    assert!(second.stdout().text().contains("eve has 4 waiting"), "{}", second.report());
+    assert_eq!(calls(&second, "c17 accepts").len(), 2);
+    assert!(second.stdout().text().contains("c99 has 4 waiting"), "{}", second.report());
 }
 
 #[test]
