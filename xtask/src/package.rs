@@ -102,11 +102,15 @@ fn git_url() -> Result<String> {
     Ok(format!("file://{}", repository.display()))
 }
 
+/// Returns the language and the text of each block of code in a page.
+pub(crate) fn blocks(page: &str) -> impl Iterator<Item = (&str, &str)> {
+    page.split("```").skip(1).step_by(2).filter_map(|block| block.split_once('\n'))
+}
+
 /// A README's manifest, with leasehold from `source`, and the program that follows it.
 fn readme_blocks(file: &str, source: &str) -> Result<(String, String)> {
     let readme = fs::read_to_string(crate::root().join(file))?;
-    // The first line of a block is its language.
-    let mut blocks = readme.split("```").skip(1).step_by(2).filter_map(|block| block.split_once('\n'));
+    let mut blocks = blocks(&readme);
     let manifest = blocks.find_map(|(language, text)| match language {
         "toml" => with_source(text, "leasehold", source),
         _ => None,
@@ -118,7 +122,7 @@ fn readme_blocks(file: &str, source: &str) -> Result<(String, String)> {
 }
 
 /// Puts `source` in place of the path or the version of `library`, which must come first in its line.
-fn with_source(manifest: &str, library: &str, source: &str) -> Option<String> {
+pub(crate) fn with_source(manifest: &str, library: &str, source: &str) -> Option<String> {
     let line = manifest.lines().find(|line| line.starts_with(&format!("{library} = ")))?;
     let (before, rest) = line.split_once('"')?;
     let (_, after) = rest.split_once('"')?;
