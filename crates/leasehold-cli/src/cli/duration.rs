@@ -20,9 +20,15 @@ pub enum DurationError {
     /// The text is not a duration.
     #[error("{0}; write a number and a unit, as in 300ms, 10s, 5m, 1h30m")]
     Unreadable(#[from] humantime::DurationError),
-    /// The text is a number without a unit.
-    #[error("the unit is missing; did you mean {0}s or {0}ms?")]
+    /// The text is not a duration, where an age is expected.
+    #[error("{0}; write a number and a unit, as in 12h, 30d, 1y")]
+    UnreadableAge(humantime::DurationError),
+    /// The text is a number without a unit. Any unit may be meant, so none is proposed.
+    #[error("the unit is missing; write {0}ms, {0}s, {0}m, {0}h or {0}d")]
     NoUnit(String),
+    /// An age is a number without a unit. What is older gets deleted or skipped, so a small unit would do harm.
+    #[error("the unit is missing; did you mean {0}d?")]
+    AgeWithoutUnit(String),
     /// The unit is `M`, which means months but is easily mistaken for minutes.
     #[error("M would mean months; write m for minutes, as in 5m, or use the expression @monthly")]
     Months,
@@ -60,6 +66,17 @@ pub enum DurationError {
     MinutesOrMonths,
 }
 
+impl DurationError {
+    /// Replaces the hints by those for an age.
+    fn for_age(self) -> Self {
+        match self {
+            Self::Unreadable(error) => Self::UnreadableAge(error),
+            Self::NoUnit(number) => Self::AgeWithoutUnit(number),
+            other => other,
+        }
+    }
+}
+
 /// Parses a time to live: [`MIN_TTL`] to [`MAX_TTL`].
 ///
 /// # Errors
@@ -79,6 +96,11 @@ pub fn span(text: &str) -> Result<Duration, DurationError> {
         crate::say::note(format_args!("in {text}, M means months; write m for minutes"));
     }
     Ok(duration)
+}
+
+/// Like [`span`], for the age from which something is deleted, skipped or selected.
+pub(super) fn age(text: &str) -> Result<Duration, DurationError> {
+    span(text).map_err(DurationError::for_age)
 }
 
 /// Parses a job's interval or timeout, in the same range as [`span`].
@@ -128,11 +150,11 @@ pub fn retention(text: &str) -> Result<Duration, DurationError> {
     if units(text).any(|unit| unit == "m") {
         return Err(DurationError::MinutesOrMonths);
     }
-    parse_in_range(text, Duration::from_secs(1), MAX_RETENTION)
+    parse_in_range(text, Duration::from_secs(1), MAX_RETENTION).map_err(DurationError::for_age)
 }
 
 /// Like [`retention`], but accepts zero, for `feed trim`.
-pub(super) fn age(text: &str) -> Result<Duration, DurationError> {
+pub(super) fn retention_or_zero(text: &str) -> Result<Duration, DurationError> {
     match retention(text) {
         Err(DurationError::Zero { .. }) => Ok(Duration::ZERO),
         other => other,
@@ -188,7 +210,7 @@ mod tests {
         for (texts, expected) in [
             ("0|0s|0ms|00|0h0m", "must not be zero; the minimum is 50ms"),
             ("-1s|-10| -5m", "must not be negative"),
-            ("10", "did you mean 10s"),
+            ("10", "the unit is missing; write 10ms, 10s"),
             ("1ns|999us|1ms|49ms", "too short; the minimum is 50ms"),
             ("25h|86400001ms|1y|300y|584542046090years", "too long; the maximum is 24 h"),
             ("| |1e9|s|ten|1.s|10 parsecs|18446744073709551616s|99999999999999999999ms", unreadable),

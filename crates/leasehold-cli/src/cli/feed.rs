@@ -162,7 +162,7 @@ pub enum FeedChange {
         /// The topic.
         topic: String,
         /// Keep the records that are younger than this, such as 7d. With 0s, keep only those that are unread.
-        #[arg(long, value_name = "DUR", value_parser = duration::age, allow_hyphen_values = true)]
+        #[arg(long, value_name = "DUR", value_parser = duration::retention_or_zero, allow_hyphen_values = true)]
         older_than: Duration,
         /// Change nothing, and estimate what would be deleted.
         #[arg(long)]

@@ -136,7 +136,7 @@ pub struct When {
     pub catch_up_max: Option<u32>,
 
     /// With catch-up: skip slots that are older than this [default: 7days].
-    #[arg(long, value_name = "DUR", value_parser = duration::span, allow_hyphen_values = true)]
+    #[arg(long, value_name = "DUR", value_parser = duration::age, allow_hyphen_values = true)]
     pub catch_up_window: Option<Duration>,
 
     /// What to do with slots that fall due while the command of an earlier slot runs: skip, queue (up to 100), or allow (up

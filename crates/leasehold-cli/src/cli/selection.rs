@@ -38,7 +38,7 @@ pub struct Filter {
     /// Only work that first failed at least so long ago. A message or task without a failure counts from when it was sent.
     ///
     /// Other work without a recorded failure has no age, so this option and --newer-than leave it out.
-    #[arg(long, value_name = "DUR", value_parser = duration::span, allow_hyphen_values = true)]
+    #[arg(long, value_name = "DUR", value_parser = duration::age, allow_hyphen_values = true)]
     pub older_than: Option<Duration>,
     /// Only work that first failed less than so long ago.
     #[arg(long, value_name = "DUR", value_parser = duration::span, allow_hyphen_values = true)]

@@ -514,7 +514,7 @@ pub struct Release {
 pub struct Prune {
     /// Remove leases whose last term ended longer ago than this. Leases that are held or reserved, or have a note for the
     /// next holder, are kept. Because their clocks are inexact, Kubernetes and S3 add about 30 s, and Consul 5 min.
-    #[arg(long, value_name = "DUR", value_parser = duration::span, allow_hyphen_values = true)]
+    #[arg(long, value_name = "DUR", value_parser = duration::age, allow_hyphen_values = true)]
     #[arg(required_unless_present = "retired")]
     pub unused_for: Option<Duration>,
     /// Remove only vacant leases whose names begin with this text, with their notes and fence marks. They must NEVER be used
