@@ -17,26 +17,30 @@ pub(crate) fn build(subcommand: &str, operands: &[&str], options: &str) -> Strin
     parts.join(" ")
 }
 
-/// Quotes a word for a shell.
+/// Quotes a word for any POSIX shell.
 ///
-/// A pasted control character acts on the terminal even between quotes, so a word that has one is written as
-/// `$'…'` with octal escapes.
+/// A pasted control character acts on the terminal even between quotes, so `printf` makes a word that has one from
+/// octal escapes. dash does not know `$'…'`.
 pub(crate) fn quote(word: &str) -> String {
+    /// A command substitution drops the newlines at its end. The default `IFS` has one after a space and a tab.
+    const NEWLINE: &str = "${IFS#??}";
+
     if escape::line(word) == word
         && let Ok(quoted) = shlex::try_quote(word)
     {
         return quoted.into_owned();
     }
-    let mut quoted = String::from("$'");
-    for byte in word.bytes() {
+    let body = word.trim_end_matches('\n');
+    let mut format = String::new();
+    for byte in body.bytes() {
         if byte.is_ascii_alphanumeric() {
-            quoted.push(byte.into());
+            format.push(byte.into());
         } else {
             // Writing to a `String` cannot fail.
-            let _ = write!(quoted, "\\{byte:03o}");
+            let _ = write!(format, "\\{byte:03o}");
         }
     }
-    quoted + "'"
+    format!("\"$(printf '{format}'){}\"", NEWLINE.repeat(word.len() - body.len()))
 }
 
 #[test]
@@ -45,5 +49,16 @@ fn quotes_operands_and_separates_them_from_options() {
     assert_eq!(line("job/shard/1"), "leasehold release job/shard/1 --force");
     assert_eq!(line("a b; $(c)"), "leasehold release 'a b; $(c)' --force");
     assert_eq!(line("--help"), "leasehold release --force -- --help");
-    assert_eq!(line("a'\n1"), r"leasehold release $'a\047\0121' --force");
+    assert_eq!(line("a'\n1"), r#"leasehold release "$(printf 'a\047\0121')" --force"#);
+}
+
+#[test]
+fn each_shell_reads_a_quoted_word_as_it_was() {
+    for shell in ["sh", "bash"] {
+        for word in ["a'\n1", "-%s\\\t\"!é", "\u{1b}[2J$(false)", "a\n\n", "\n", "\u{202e}", "it's"] {
+            let script = format!("printf '<%s>' {}", quote(word));
+            let output = std::process::Command::new(shell).args(["-c", &script]).output().unwrap();
+            assert_eq!(String::from_utf8_lossy(&output.stdout), format!("<{word}>"), "{shell}: {script}");
+        }
+    }
 }

@@ -83,7 +83,7 @@ pub enum FeedChange {
         /// The offset after the record or the gap, and not the partition's position. With --key, the id of the record.
         #[arg(value_name = "RECORD")]
         record: String,
-        /// The parked key of a relay.
+        /// The parked key of a relay. A password in it may be masked, as `feed list` shows it.
         #[arg(long, allow_hyphen_values = true, conflicts_with = "source")]
         key: Option<String>,
     },
@@ -174,7 +174,7 @@ pub enum FeedChange {
         /// Which relay.
         #[command(flatten)]
         of: FeedConsumer,
-        /// One parked key.
+        /// One parked key. A password in it may be masked, as `feed list` shows it.
         #[arg(long, allow_hyphen_values = true)]
         key: Option<String>,
         /// All parked keys.

@@ -11,7 +11,11 @@ use crate::{
 use futures_util::future::BoxFuture;
 use leasehold::{
     admin::{AdminError, AdminErrorKind, Change, ConsumerAdmin, Feeds, Rewind},
-    store::{driver::address::normalize, name::masked},
+    relay::ParkedKey,
+    store::{
+        driver::address::normalize,
+        name::{has_password, masked},
+    },
     topic::{Start, Topics},
 };
 
@@ -229,7 +233,10 @@ async fn apply<D: Topics>(feeds: &Feeds<D>, change: &FeedChange, by: &str) -> Re
             Outcome::Skipped(partitions(of).skip(record, by).await?.map(Skipped::of))
         }
         FeedChange::Skip { of, record, key: Some(key) } => {
-            Outcome::Skipped(partitions(of).skip_call(key, record, by).await?.map(Skipped::of))
+            let relay = partitions(of);
+            let unmasked = unmask(&relay, key).await?;
+            let key = unmasked.iter().find(|parked| parked.id == *record).map_or(key, |parked| &parked.key);
+            Outcome::Skipped(relay.skip_call(key, record, by).await?.map(Skipped::of))
         }
         FeedChange::Rewind { of, to, after } => {
             // The parser has required one of the two.
@@ -250,6 +257,24 @@ async fn apply<D: Topics>(feeds: &Feeds<D>, change: &FeedChange, by: &str) -> Re
         FeedChange::Unsubscribe { of, discard: true } => Outcome::Offsets(consumer(of).discard().await?),
         FeedChange::Split { of, shards } => Outcome::Offsets(consumer(of).split(*shards).await?),
         FeedChange::Trim { topic, older_than, .. } => Outcome::Count(feeds.trim(topic, *older_than).await?),
-        FeedChange::Retry { of, key, .. } => Outcome::Count(consumer(of).retry(key.as_deref()).await?),
+        FeedChange::Retry { of, key: None, .. } => Outcome::Count(consumer(of).retry(None).await?),
+        FeedChange::Retry { of, key: Some(key), .. } => {
+            let relay = consumer(of);
+            let mut count = relay.retry(Some(key)).await?;
+            for parked in unmask(&relay, key).await? {
+                count += relay.retry(Some(&parked.key)).await?;
+            }
+            Outcome::Count(count)
+        }
     })
+}
+
+/// Returns the other parked keys that are shown as this one, because their passwords are masked.
+async fn unmask<D: Topics>(relay: &ConsumerAdmin<D>, shown: &str) -> Result<Vec<ParkedKey>, AdminError> {
+    if !has_password(shown) {
+        return Ok(Vec::new());
+    }
+    let mut keys = relay.parked(usize::MAX).await?;
+    keys.retain(|parked| parked.key != shown && masked(&parked.key) == shown);
+    Ok(keys)
 }

@@ -7,7 +7,7 @@ use jiff::Timestamp;
 use leasehold::{
     admin::{self, ConsumerStatus, PartitionStatus},
     relay::ParkedKey,
-    store::name::{has_password, masked},
+    store::name::masked,
 };
 use leasehold_core::feed::{
     destination::Cause,
@@ -228,11 +228,8 @@ impl Consumer {
         })
     }
 
-    /// Returns the commands for one parked key. There are none for a key with a password, which they would show.
+    /// Returns the commands for one parked key. They name it as it is shown, with any password masked.
     pub(crate) fn remedies_for_key<'a>(&'a self, parked: &'a Parked) -> Vec<Remedy<'a>> {
-        if has_password(&parked.key) {
-            return Vec::new();
-        }
         let key = format!("--key {}", quote(&parked.key));
         let mut skip = self.remedy("Skip its record", "feed skip", &key);
         skip.operands.push(&parked.id);
