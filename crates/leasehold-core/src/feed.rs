@@ -133,6 +133,12 @@ pub trait Source: Send + Sync + 'static {
         None
     }
 
+    /// Returns, once, which trimmed records a read has passed over because of an operator's position. It is logged.
+    #[doc(hidden)]
+    fn take_accepted_loss(&self) -> Option<String> {
+        None
+    }
+
     /// Is [`read`](Self::read) for a source that passes over the records of other partitions.
     #[doc(hidden)]
     fn read_batch(

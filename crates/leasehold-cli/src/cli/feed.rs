@@ -75,7 +75,9 @@ pub enum FeedChange {
     /// Pass over the record or the gap at which a partition is stalled, or the record of a relay's parked key.
     ///
     /// Copy the command from `feed list`. It names one record or gap, so repeating it passes over no other. The consumer goes on
-    /// within about 10 s. `feed list --skipped` shows what was skipped, and names you by --replica, or else by your account and host.
+    /// within about 10 s. A gap is not skipped during a pause.
+    ///
+    /// `feed list --skipped` shows what was skipped, and names you by --replica, or else by your account and host.
     Skip {
         /// Which consumer.
         #[command(flatten)]
@@ -103,7 +105,8 @@ pub enum FeedChange {
         #[arg(long, value_name = "TARGET", value_parser = parse_target)]
         to: Option<Rewind>,
         /// Go on after this offset, in one partition. It restores a lost offset, or undoes a rewind, and can pass over
-        /// records. In a topic, it is the number of the last record that was applied.
+        /// records. In a topic, it is the number of the last record that was applied. In a Redis stream, it is an id whose
+        /// time has passed.
         #[arg(long, value_name = "OFFSET", allow_hyphen_values = true)]
         after: Option<String>,
     },

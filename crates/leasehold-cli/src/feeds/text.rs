@@ -101,7 +101,7 @@ fn of_stall(consumer: &Consumer, partition: &Partition, stall: &Stall, commands:
     if !stall.failed_on.is_empty() {
         lines.push(format!("Tried on: {}", stall.failed_on.join(", ")));
     }
-    lines.extend(stall.caution().map(str::to_owned));
+    lines.extend(stall.caution(partition).map(str::to_owned));
     lines.extend(consumer.remedy_for_stall(partition, stall).map(|remedy| commands.labelled(&remedy)));
     paragraph(&heading, &lines)
 }

@@ -46,7 +46,7 @@ pub(crate) struct Partition {
     position: Option<String>,
     pub(crate) record_time: Option<Time>,
     pub(crate) written_at: Option<Time>,
-    /// A paused partition keeps its last stall, which can be skipped.
+    /// A paused partition keeps its last stall, so that a record can be skipped.
     pub(crate) stall: Option<Stall>,
 }
 
@@ -210,6 +210,9 @@ impl Consumer {
     ) -> Option<Remedy<'a>> {
         let source = format!("--source {}", quote(&partition.source));
         let cause = Cause::parse(&stall.cause);
+        if stall.is_paused_gap(partition) {
+            return None;
+        }
         if let Some(offset) = &stall.skip_to {
             let purpose = if cause == Some(Cause::Gap) { "Skip the gap" } else { "Skip the record" };
             let operands = vec![&*self.name, offset];
@@ -312,8 +315,15 @@ pub(crate) fn count_text(count: u64) -> String {
 }
 
 impl Stall {
-    /// Returns a warning if the record may be good, because the fault may be that of one replica.
-    pub(crate) fn caution(&self) -> Option<&'static str> {
+    fn is_paused_gap(&self, partition: &Partition) -> bool {
+        partition.state == "paused" && self.skip_to.is_some() && Cause::parse(&self.cause) == Some(Cause::Gap)
+    }
+
+    /// Returns what must come before a skip. A record may be good, because the fault may be that of one replica.
+    pub(crate) fn caution(&self, partition: &Partition) -> Option<&'static str> {
+        if self.is_paused_gap(partition) {
+            return Some("End the pause before you skip this gap.");
+        }
         let is_doubtful = Cause::parse(&self.cause) == Some(Cause::Record) && self.failed_on.len() < 2;
         is_doubtful
             .then_some("Only one replica has tried this record. Let another try it before you skip it.")

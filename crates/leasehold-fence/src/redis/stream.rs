@@ -76,7 +76,7 @@ type Answer = (String, u64, u64, String, String, String, Vec<Vec<u8>>);
 ///   and has no older entry left, that is a gap. So `0` means all entries that were ever added.
 ///
 /// Either stalls the partition if it is before September 2001, or until it is no longer ahead of this host's clock.
-/// The entries before it are then passed over.
+/// The entries before it are then passed over, so `leasehold feed rewind` refuses to store such a position.
 ///
 /// # Gaps
 /// A read returns a [`Gap`] if the stream was trimmed past the offset, is gone, or has lost its end, as in a
@@ -87,7 +87,8 @@ type Answer = (String, u64, u64, String, String, String, Vec<Vec<u8>>);
 /// * a stream that has lost its end or was made anew, if exactly N entries have been removed from it when
 ///   this value first reads it;
 /// * a trim between your skip of a gap, or your choice of a bare `ID` or of the oldest record, and the consumer's
-///   next read. If that id is beyond the stream's end, this lasts until an entry was applied.
+///   next read. If that id is beyond the stream's end, this lasts until an entry was applied. After a skip or a bare
+///   `ID`, the consumer logs a warning, with the count of all lost entries if it has seen that gap itself.
 ///
 /// A trim exactly up to the offset is taken for a gap if N is unknown, and may be after an `XDEL` of unread
 /// entries.
@@ -100,6 +101,8 @@ pub struct Stream<C = Connection> {
     key: String,
     /// The last offset at which the stream did not continue, and why.
     gap: Arc<Mutex<Option<(Offset, &'static str)>>>,
+    /// What a bare id has passed over, until that is logged.
+    accepted_loss: Arc<Mutex<Option<String>>>,
     /// Whether the last read had at least [`SMALL_READ_BYTES`].
     was_large: Arc<AtomicBool>,
 }
@@ -121,6 +124,7 @@ impl<C: ConnectionLike + Clone + Send + Sync + 'static> Stream<C> {
             tail: Tail::default(),
             key: key.into(),
             gap: Arc::default(),
+            accepted_loss: Arc::default(),
             was_large: Arc::default(),
         }
     }
@@ -211,6 +215,16 @@ impl<C: ConnectionLike + Clone + Send + Sync + 'static> Stream<C> {
         result
     }
 
+    /// Notes what a bare id passes over. The count is known if this value has seen the gap that the id skips.
+    fn note_accepted_loss(&self, after: Offset, summary: &Summary) {
+        let skipped = lock(&self.gap).map(|(offset, _)| offset).filter(|offset| offset.id == after.id);
+        let what = match skipped.and_then(|offset| offset.lost(summary)) {
+            Some(count) => format!("has lost {count} entries"),
+            None => "may have lost entries".to_owned(),
+        };
+        *lock(&self.accepted_loss) = Some(format!("the stream {} {what} after {after}", self.key));
+    }
+
     fn explain(&self, error: RedisError) -> BoxError {
         if let Some(advice) = connection_advice(&error.to_string()) {
             return format!("{error}{advice}").into();
@@ -235,6 +249,7 @@ impl<C: ConnectionLike + Clone + Send + Sync + 'static> Source for Stream<C> {
 
     async fn read_batch(&self, after: Option<&str>, limit: usize) -> Result<Batch<Entry>, BoxError> {
         let quiet = |passed| Batch { records: Vec::new(), passed, has_more: false };
+        let is_oldest = after.is_none();
         let text = after.unwrap_or("0-0");
         let Some(after) = Offset::parse(text) else {
             let message = format!(
@@ -275,6 +290,12 @@ impl<C: ConnectionLike + Clone + Send + Sync + 'static> Source for Stream<C> {
             );
             return Err(Gap::new(message, None).into());
         }
+        if let Some(summary) = &summary
+            && !is_oldest
+            && after.accepts_trim(summary)
+        {
+            self.note_accepted_loss(after, summary);
+        }
         let mut offset = self.check(after, summary.as_ref(), has_own_entry).map_err(|what| {
             Gap::new(format!("the stream {} {what} {text}", self.key), Some(after.id.to_string()))
         })?;
@@ -313,6 +334,10 @@ impl<C: ConnectionLike + Clone + Send + Sync + 'static> Source for Stream<C> {
 
     fn will_wake(&self) -> bool {
         self.tail.is_checked()
+    }
+
+    fn take_accepted_loss(&self) -> Option<String> {
+        lock(&self.accepted_loss).take()
     }
 
     fn beginning(&self) -> Option<&str> {

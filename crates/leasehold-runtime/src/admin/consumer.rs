@@ -15,7 +15,7 @@ use crate::{
     topic::{Topics, validate_count, validate_subscription},
 };
 use leasehold_core::feed::{
-    destination::{Key, OLDEST, Row},
+    destination::{Cause, Key, OLDEST, Row},
     offsets::{Edit, Skip, StoredRow},
     relay::PREFIX,
     topic::{Offset, Shard},
@@ -26,8 +26,6 @@ use std::{
 };
 
 const MAX_BY_BYTES: usize = 200;
-/// September 2001. An earlier time is a mistake, such as one in the wrong unit.
-const MIN_TIME: Duration = Duration::from_secs(1_000_000_000);
 
 /// Where a [rewind](ConsumerAdmin::rewind) goes.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -46,6 +44,10 @@ pub enum Rewind {
     Oldest,
     /// To the record after this offset, in one partition. Use it to restore a lost offset, or to undo a rewind. Nothing
     /// keeps it from passing over records. In a topic, it is the number of the last record that was applied.
+    ///
+    /// A topic must have that record, and a [timed offset](crate::feed::Source::has_timed_offsets) must begin with a time
+    /// that has passed. Any other offset is not checked. If it is beyond the feed's end, the partition stalls until the
+    /// feed has reached it, and goes on from there.
     After(String),
 }
 
@@ -116,8 +118,8 @@ impl<D: Topics> ConsumerAdmin<D> {
     /// its partition stalls at the gap when it runs. So does a topic's, if a trim was under way.
     ///
     /// # Errors
-    /// `Refused` if the source cannot do that, or is a topic that lacks those records. `Invalid` for a time that is
-    /// ahead of this host's clock, or before September 2001, and for an offset without a
+    /// `Refused` if the source cannot do that, or is a topic that lacks those records. `Invalid` for a time or a timed
+    /// offset that is ahead of this host's clock, or before September 2001, and for an offset without a
     /// [`source`](Self::source), unless the consumer has only one.
     pub async fn rewind(&self, to: Rewind) -> Result<Vec<Change>, AdminError> {
         let millis = if let Rewind::Time(time) = to { validate_time(time)? } else { 0 };
@@ -127,11 +129,12 @@ impl<D: Topics> ConsumerAdmin<D> {
                 self.only_partition(&selection)?;
                 validate_offset(offset).map_err(|_| AdminError::invalid("no source has such an offset"))?;
             }
+            let now_millis = to_millis(wall_clock());
             let rule = move |key: &Key, row: &Row| match &to {
                 Rewind::Beginning => rules::rewind_to_beginning(key, row),
                 Rewind::Time(_) => rules::rewind_to_millis(key, row, millis),
                 Rewind::Oldest => Ok(rules::move_to(row, OLDEST)),
-                Rewind::After(offset) => Ok(rules::move_to(row, offset)),
+                Rewind::After(offset) => rules::rewind_after(key, row, offset, now_millis),
             };
             return self.change_each(selection, rule).await;
         };
@@ -161,7 +164,8 @@ impl<D: Topics> ConsumerAdmin<D> {
     /// returns `None`. `by` says who acts, in 1 to 200 bytes.
     ///
     /// # Errors
-    /// `Refused` if the partition is not stalled there. `Invalid` without a source, or for a bad `by`. On PostgreSQL,
+    /// `Refused` if the partition is not stalled there, and for a gap while it is paused, because a stream also accepts
+    /// each trim until its next read. `Invalid` without a source, or for a bad `by`. On PostgreSQL,
     /// `Failed` until `install` or `leasehold doctor --migrate` has created the table of skips.
     pub async fn skip(&self, skip_to: &str, by: &str) -> Result<Option<Skip>, AdminError> {
         validate_by(by)?;
@@ -430,14 +434,18 @@ impl<D: Topics> ConsumerAdmin<D> {
 
 /// Returns the time in milliseconds.
 fn validate_time(time: SystemTime) -> Result<u64, AdminError> {
-    let since_epoch = time.duration_since(UNIX_EPOCH).unwrap_or_default();
-    if since_epoch < MIN_TIME {
+    let millis = to_millis(time);
+    if millis < rules::MIN_MILLIS {
         return Err(AdminError::invalid("the time is before September 2001; check its year and its unit"));
     }
     if time > wall_clock() {
         return Err(AdminError::invalid("the time is in the future; check its zone"));
     }
-    Ok(since_epoch.as_millis() as u64)
+    Ok(millis)
+}
+
+fn to_millis(time: SystemTime) -> u64 {
+    u64::try_from(time.duration_since(UNIX_EPOCH).unwrap_or_default().as_millis()).unwrap_or(u64::MAX)
 }
 
 fn validate_by(by: &str) -> Result<(), AdminError> {
@@ -452,6 +460,13 @@ fn validate_by(by: &str) -> Result<(), AdminError> {
 fn skip(StoredRow { key, row, .. }: &StoredRow, skip_to: &str, by: &str) -> Result<Decision, AdminError> {
     let from = row.unpaused_position();
     if let Some(stall) = rules::stall_before(row, skip_to) {
+        if row.is_paused() && row.known_cause() == Some(Cause::Gap) {
+            return Err(AdminError::refused(format!(
+                "nothing was skipped: the consumer {} of {} is paused, and the gap can grow unnoticed until it reads \
+                 again; first end the pause with `leasehold feed resume`",
+                key.consumer, key.source
+            )));
+        }
         let texts = [&key.consumer, &key.source, from, skip_to, &stall.cause, &stall.error, by];
         let skip = Skip::new(texts.map(str::to_owned), wall_clock());
         return Ok(Decision { rows: vec![rules::move_to(row, skip_to)], skip: Some(skip) });

@@ -9,13 +9,16 @@
 
 use super::{
     error::AdminError,
-    status::{Stall, millis_of, position_of},
+    status::{Stall, leading_millis, millis_of, position_of},
 };
 use crate::feed::Stamp;
 use leasehold_core::feed::{
     destination::{Key, OLDEST, PAUSED, RENAMED, Row, UNDECIDED},
     topic::Offset,
 };
+
+/// September 2001. An earlier time is a mistake, such as one in the wrong unit.
+pub(super) const MIN_MILLIS: u64 = 1_000_000_000_000;
 
 pub(super) fn pause(row: &Row) -> Row {
     Row { position: format!("{PAUSED}{}", row.unpaused_position()), ..row.clone() }
@@ -51,6 +54,30 @@ pub(super) fn rewind_to_millis(key: &Key, row: &Row, millis: u64) -> Result<Row,
     }
     let is_before = row.unpaused_position() == OLDEST || millis_of(row).is_some_and(|own| own < millis);
     Ok(if is_before { row.clone() } else { move_to(row, &millis.to_string()) })
+}
+
+/// Refuses what cannot be an offset of a source with timed offsets. One that is ahead would stall the partition only until
+/// its time has come, and would then pass over all records before it.
+pub(super) fn rewind_after(key: &Key, row: &Row, offset: &str, now_millis: u64) -> Result<Row, AdminError> {
+    if !Stamp::of(row).is_timed {
+        return Ok(move_to(row, offset));
+    }
+    // The ids of a stream may also be small numbers that its producer has chosen.
+    let has_real_times = millis_of(row).is_some_and(|own| own >= MIN_MILLIS);
+    let is_too_early = |millis| has_real_times && (1..MIN_MILLIS).contains(&millis);
+    match leading_millis(offset) {
+        Some(millis) if millis > now_millis => Err(AdminError::invalid(format!(
+            "that offset is in the future, so all records of {} until then would be passed over; check it, and this \
+             host's clock",
+            key.source
+        ))),
+        Some(millis) if !is_too_early(millis) => Ok(move_to(row, offset)),
+        _ => Err(AdminError::invalid(format!(
+            "that is no offset of {}, whose offsets begin with a time in milliseconds; give one such as \
+             1767225600000-0, or a time to `leasehold feed rewind --to`",
+            key.source
+        ))),
+    }
 }
 
 /// Is [`rewind_to_millis`] for the shard of a topic.

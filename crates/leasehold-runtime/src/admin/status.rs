@@ -36,7 +36,7 @@ pub struct PartitionStatus {
     pub position: Option<String>,
     /// Whether it is [paused](super::ConsumerAdmin::pause).
     pub is_paused: bool,
-    /// Its obstacle. A paused partition keeps that, so that you can skip it, but [is not stalled](Self::is_stalled).
+    /// Its obstacle. A paused partition keeps that, so that you can skip a record, but [is not stalled](Self::is_stalled).
     pub stall: Option<Stall>,
     /// The time of the record at the position, if the source [has timed offsets](crate::feed::Source::has_timed_offsets).
     pub record_time: Option<SystemTime>,
@@ -144,5 +144,10 @@ pub(super) fn millis_of(row: &Row) -> Option<u64> {
     if !Stamp::of(row).is_timed {
         return None;
     }
-    row.unpaused_position().split(|c: char| !c.is_ascii_digit()).next()?.parse().ok()
+    leading_millis(row.unpaused_position())
+}
+
+/// Returns the time with which a timed offset begins.
+pub(super) fn leading_millis(offset: &str) -> Option<u64> {
+    offset.split(|c: char| !c.is_ascii_digit()).next()?.parse().ok()
 }

@@ -313,6 +313,9 @@ where
 
     async fn read(&mut self, after: Option<&str>, limit: usize) -> Result<Batch<S::Value>, Halt> {
         let batch = self.partition.ask_source(async { self.source.read_batch(after, limit).await }).await?;
+        if let Some(loss) = self.source.take_accepted_loss() {
+            self.partition.telemetry.warn("a consumer goes on after records that were trimmed", &loss);
+        }
         let records = &batch.records;
         let offsets: Vec<_> = records.iter().map(|record| record.offset.as_str()).collect();
         validate_batch(&offsets, after, limit).map_err(|error| Failure::new(Cause::Gap, error))?;

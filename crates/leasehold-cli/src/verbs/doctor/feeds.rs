@@ -60,7 +60,7 @@ fn findings_of(consumer: &Consumer, commands: &Commands) -> Vec<Finding> {
         let what =
             format!("The consumer {name} {}. In {}, {}", consumer.summary(), partition.source, stall.error);
         // A skip is offered only where this one line says all that the operator must know.
-        let is_plain = consumer.stalled().count() == 1 && stall.caution().is_none();
+        let is_plain = consumer.stalled().count() == 1 && stall.caution(partition).is_none();
         let remedy = if is_plain { consumer.remedy_for_stall(partition, stall) } else { None };
         add(Severity::Warning, "feed-stalled", what, remedy.unwrap_or_else(|| consumer.full_list()));
     }

@@ -153,6 +153,20 @@ impl Offset {
         Ok(self)
     }
 
+    /// Returns whether an operator has chosen this id, and entries after it may have been trimmed.
+    pub(super) fn accepts_trim(self, stream: &Summary) -> bool {
+        let is_all_later = stream.length == 0 || stream.first > self.id;
+        self.count == Count::Unchecked && is_all_later && stream.last > self.id && stream.removed() > 0
+    }
+
+    /// Returns how many entries after this offset were removed, if that is known.
+    pub(super) const fn lost(self, stream: &Summary) -> Option<u64> {
+        match self.count {
+            Count::Known(count) => stream.removed().checked_sub(count),
+            Count::BeforeTime | Count::Unchecked | Count::Unknown => None,
+        }
+    }
+
     /// Returns the offset of the entry that follows this one.
     pub(super) fn next(self, id: Id, stream: &Summary) -> Self {
         let count = match self.count {

@@ -48,6 +48,24 @@ async fn start() -> (RedisServer, Stream) {
 
 #[tokio::test]
 #[ignore = "needs Redis"]
+async fn the_read_after_a_skip_counts_all_entries_that_were_lost() {
+    let (server, stream) = start().await;
+    fill(&server, &[1, 2, 3, 4, 5, 6]);
+    server.cli(&["XTRIM", KEY, "MAXLEN", "4"]);
+    let gap = gap(&stream, "1-0#1").await;
+    server.cli(&["XTRIM", KEY, "MAXLEN", "2"]);
+    assert_eq!(read(&stream, gap.skip_to()).await, "5-0#5 6-0#6");
+    assert_eq!(stream.take_accepted_loss().unwrap(), "the stream events has lost 3 entries after 1-0");
+
+    for (after, is_loss) in [(Some("2-0"), true), (Some("5-0"), false), (Some("4-0#4"), false), (None, false)]
+    {
+        assert!(read(&stream, after).await.ends_with("6-0#6"));
+        assert_eq!(stream.take_accepted_loss().is_some(), is_loss, "{after:?}");
+    }
+}
+
+#[tokio::test]
+#[ignore = "needs Redis"]
 async fn a_record_has_the_fields_time_and_trace_of_its_entry() {
     const PARENT: &str = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01";
     let (server, stream) = start().await;

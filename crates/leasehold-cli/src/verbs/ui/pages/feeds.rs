@@ -166,7 +166,7 @@ fn render_stalls(consumer: &Consumer, commands: &Commands) -> Html {
         let remedy = consumer.remedy_for_stall(partition, stall);
         let details = html! {
             span.error { (html::error(&stall.error)) }
-            @if let Some(caution) = stall.caution() { (html::note(caution)) }
+            @if let Some(caution) = stall.caution(partition) { (html::note(caution)) }
             @if let Some(remedy) = &remedy { (render_remedy(remedy, commands)) }
         };
         let replicas = html::text(&stall.failed_on.join(", "));
