@@ -116,6 +116,17 @@ pub enum FeedChange {
     Pause(FeedPartitions),
     /// Let a paused consumer go on, which it does within about 5 s.
     Resume(FeedPartitions),
+    /// Give the offsets of a consumer or a relay to the replicas whose `search_path` begins with another schema.
+    ///
+    /// This ends the stall `shared`. Use it only if both schemas have the same data, and first stop the replicas of the former
+    /// one. If that schema was dropped, the stall ends by itself.
+    Reassign {
+        /// Which consumer.
+        #[command(flatten)]
+        of: FeedPartitions,
+        /// The schema of the stalled replicas, as their error names it.
+        schema: String,
+    },
     /// Move the offsets of a consumer, or the queues of a relay, to another name.
     ///
     /// Replicas that still run the old name commit nothing more. To roll back, rename it back.
@@ -191,9 +202,11 @@ impl FeedChange {
     #[must_use]
     pub const fn is_dry_run(&self) -> bool {
         match self {
-            Self::Skip { of, .. } | Self::Rewind { of, .. } | Self::Pause(of) | Self::Resume(of) => {
-                of.consumer.dry_run
-            }
+            Self::Skip { of, .. }
+            | Self::Rewind { of, .. }
+            | Self::Pause(of)
+            | Self::Resume(of)
+            | Self::Reassign { of, .. } => of.consumer.dry_run,
             Self::Rename { of, .. }
             | Self::Unsubscribe { of, .. }
             | Self::Split { of, .. }

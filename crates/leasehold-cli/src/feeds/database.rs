@@ -245,6 +245,7 @@ async fn apply<D: Topics>(feeds: &Feeds<D>, change: &FeedChange, by: &str) -> Re
         }
         FeedChange::Pause(of) => Outcome::Offsets(partitions(of).pause().await?),
         FeedChange::Resume(of) => Outcome::Offsets(partitions(of).resume().await?),
+        FeedChange::Reassign { of, schema } => Outcome::Offsets(partitions(of).reassign(schema).await?),
         FeedChange::Rename { of, new } => Outcome::Offsets(consumer(of).rename(new).await?),
         FeedChange::Subscribe { topic, consumer, start, shards, .. } => {
             let start = match start {

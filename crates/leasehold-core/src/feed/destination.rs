@@ -245,6 +245,16 @@ pub trait Destination: Resource<Handle: Sync> + Clone {
         async { Ok(None) }
     }
 
+    /// Returns whether a schema exists. Its errors are those of `load`.
+    #[doc(hidden)]
+    fn has_schema(
+        &self,
+        _tx: &mut Self::Transaction,
+        _name: &str,
+    ) -> impl Future<Output = Result<bool, FencedError>> + Send {
+        async { Ok(true) }
+    }
+
     /// Replaces the row if its position is `from`, and returns whether it was. Nobody else can then change it
     /// before the commit.
     #[doc(hidden)]

@@ -102,6 +102,11 @@ pub(crate) fn consumers_of(quoted_schema: &str, source: &str) -> String {
     )
 }
 
+/// Returns a query that has a row if the schema exists, whatever the role's rights to it.
+pub(crate) fn find_schema(name: &str) -> String {
+    format!("SELECT 1 FROM pg_catalog.pg_namespace WHERE nspname {EQUALS} {}", quote_literal(name))
+}
+
 /// Converts the error of one of these statements. Only a missing table or right is final.
 pub(crate) fn failure(quoted_schema: &str, code: Option<&SqlState>, message: &str) -> FencedError {
     let remedy = match code {
@@ -173,6 +178,11 @@ impl<C: Send + 'static> Destination for Database<C> {
         let rows = tx.client().query_typed(CURRENT_SCHEMA, &[]).await;
         let rows = rows.map_err(|error| self.progress_failure(&error))?;
         rows.first().map_or(Ok(None), |row| row.try_get(0)).map_err(FencedError::failed)
+    }
+
+    async fn has_schema(&self, tx: &mut Transaction<C>, name: &str) -> Result<bool, FencedError> {
+        let rows = tx.client().query_typed(&find_schema(name), &[]).await;
+        Ok(!rows.map_err(|error| self.progress_failure(&error))?.is_empty())
     }
 
     async fn commit(tx: Transaction<C>) -> Result<(), FencedError> {

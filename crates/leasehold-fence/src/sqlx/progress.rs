@@ -52,6 +52,11 @@ impl Destination for Database {
         rows.first().map_or(Ok(None), |row| row.try_get(0)).map_err(FencedError::failed)
     }
 
+    async fn has_schema(&self, tx: &mut Transaction, name: &str) -> Result<bool, FencedError> {
+        let rows = tx.fetch_all(AssertSqlSafe(progress::find_schema(name))).await;
+        Ok(!rows.map_err(|error| self.progress_failure(&error))?.is_empty())
+    }
+
     async fn swap(&self, tx: &mut Transaction, key: &Key, from: &str, to: &Row) -> Result<bool, FencedError> {
         let rows = tx.fetch_all(AssertSqlSafe(progress::swap(&self.schema, key, from, to))).await;
         let rows = rows.map_err(|error| self.progress_failure(&error))?;

@@ -26,6 +26,7 @@ use std::{
 };
 
 const MAX_BY_BYTES: usize = 200;
+const MAX_SCHEMA_BYTES: usize = 63;
 
 /// Where a [rewind](ConsumerAdmin::rewind) goes.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -109,6 +110,24 @@ impl<D: Topics> ConsumerAdmin<D> {
     /// Those of [all methods](Self).
     pub async fn resume(&self) -> Result<Vec<Change>, AdminError> {
         self.change_each(self.select().await?, |_, row| Ok(rules::resume(row))).await
+    }
+
+    /// Gives the offsets to the consumers whose `search_path` begins with `schema`, which ends their stall `shared`.
+    ///
+    /// Use it if that schema has the same data as the former one, as with a schema of views for each release. Stop the
+    /// replicas of the former schema first, because their next commit can take the offsets back. If the former schema was
+    /// dropped, you need not call this. It changes nothing on SQLite.
+    ///
+    /// # Errors
+    /// `Invalid` unless `schema` has 1 to 63 bytes, and no NUL.
+    pub async fn reassign(&self, schema: &str) -> Result<Vec<Change>, AdminError> {
+        if !(1..=MAX_SCHEMA_BYTES).contains(&schema.len()) || schema.contains('\0') {
+            return Err(AdminError::invalid(format!(
+                "the name of a schema has 1 to {MAX_SCHEMA_BYTES} bytes, and no NUL"
+            )));
+        }
+        let schema = schema.to_owned();
+        self.change_each(self.select().await?, move |_, row| Ok(rules::reassign(row, &schema))).await
     }
 
     /// Moves the consumer back, so that it applies records again. [Pause](Self::pause) it first if you must undo their

@@ -4,7 +4,8 @@
 //! 1. Each change alters the position, because that is all that a consumer compares when it commits. So a pause is a
 //!    prefix of the position, and stops a release that does not know it too.
 //! 2. A move keeps the pause, and drops the stall, which belongs to the old position.
-//! 3. The stamp stays, because other replicas would take a new one for a commit.
+//! 3. The stamp stays, because other replicas would take a new one for a commit. Only [`reassign`] changes it. That
+//!    keeps the position, so a running consumer's next commit undoes it.
 //! 4. Only a consumer can ask its source. Its stamp says how that is rewound, and nothing is guessed without it.
 
 use super::{
@@ -31,6 +32,15 @@ pub(super) fn resume(row: &Row) -> Row {
         return Row { position: position.to_owned(), ..row.clone() };
     }
     Row { batch_id: row.batch_id.clone(), ..Row::at(position) }
+}
+
+/// A row without a schema is taken by its next consumer anyway. A stall that the former schema has caused ends by itself.
+pub(super) fn reassign(row: &Row, schema: &str) -> Row {
+    let stamp = Stamp::of(row);
+    if stamp.schema.is_none() {
+        return row.clone();
+    }
+    Row { batch_id: Stamp { schema: Some(schema), ..stamp }.encode(), ..row.clone() }
 }
 
 pub(super) fn move_to(row: &Row, position: &str) -> Row {

@@ -70,8 +70,8 @@ impl Failure {
                  record with `leasehold feed rewind --to oldest`"
             }
             Cause::Shared => {
-                "; give each environment its own offsets with `Database::in_schema`, or, if the same tables have \
-                 only moved, SET batch_id = NULL"
+                "; give each environment its own offsets with `Database::in_schema`, or, if both schemas have the \
+                 same data, give the new one to `leasehold feed reassign`"
             }
             _ => "",
         };

@@ -14,7 +14,8 @@
 //! 6. Any other failure is repeated, after pauses that grow to 5 s. From the third in a row, the partition is
 //!    *stalled*, and its row says why. Nothing is ever skipped.
 //! 7. A row belongs to the schema of the consumer that first starts, commits or finds its feed quiet there. With any
-//!    other schema, a consumer only reports that, and only while the owner has no stall to show.
+//!    other schema, a consumer only reports that, and only while the owner has no stall to show. A row whose schema
+//!    was dropped belongs to nobody.
 //! 8. If a handler's session is lost or outdated, the cause is the database (`blame`).
 //! 9. A read can pass over the records of other partitions. Its offset is stored once after each load, and at once
 //!    if the source has more. The handler is not called for that.
@@ -94,6 +95,8 @@ pub(super) struct Machine {
     is_pass_due: bool,
     /// The schema that the handler writes to, if the database has named one.
     schema: Option<String>,
+    /// Whether the row that was last loaded has named another schema, which no longer exists.
+    is_orphaned: bool,
     /// The row as it was last loaded or written.
     row: Row,
     /// When the database last confirmed the position. `None` if the row must be loaded.
@@ -134,6 +137,7 @@ impl Machine {
             has_timed_offsets: settings.has_timed_offsets,
             is_pass_due: false,
             schema: None,
+            is_orphaned: false,
             row: Row::at(UNDECIDED),
             confirmed_at: None,
             has_had_position: false,
@@ -180,11 +184,11 @@ impl Machine {
 
     /// Returns the failure of a consumer whose row is that of another environment.
     fn refusal(&self) -> Option<Failure> {
-        let owner = Stamp::of(&self.row).schema?;
-        let own = self.schema.as_deref()?;
-        if owner == own {
+        if self.is_orphaned {
             return None;
         }
+        let owner = self.other_schema(&self.row)?;
+        let own = self.schema.as_deref()?;
         let error = format!(
             "the offset is that of a consumer in the schema {owner}, but this one writes to the schema {own}"
         );
@@ -205,8 +209,18 @@ impl Machine {
     ///
     /// An answer that fits is kept. So a session in which another client has left its `search_path` stops nothing.
     pub(super) fn needs_schema(&self, row: &Row) -> bool {
-        let Some(own) = &self.schema else { return true };
-        self.refusal().is_some() || Stamp::of(row).schema.is_some_and(|owner| owner != own)
+        self.schema.is_none() || self.refusal().is_some() || self.other_schema(row).is_some()
+    }
+
+    /// Returns the schema that a row names, if this consumer is known to have another.
+    pub(super) fn other_schema<'a>(&self, row: &'a Row) -> Option<&'a str> {
+        let own = self.schema.as_deref()?;
+        Stamp::of(row).schema.filter(|owner| *owner != own)
+    }
+
+    /// Call it before each [`on_loaded`](Self::on_loaded).
+    pub(super) const fn set_orphaned(&mut self, is_orphaned: bool) {
+        self.is_orphaned = is_orphaned;
     }
 
     pub(super) fn on_schema(&mut self, schema: Option<String>) {
@@ -222,10 +236,11 @@ impl Machine {
         }
     }
 
-    /// Returns that stamp, with this consumer's schema unless it has one.
+    /// Returns that stamp, with this consumer's schema unless it has one that exists.
     fn own_stamp(&self) -> Stamp<'_> {
         let stamp = self.stamp_with_source();
-        Stamp { schema: stamp.schema.or(self.schema.as_deref()), ..stamp }
+        let owner = if self.is_orphaned { None } else { stamp.schema };
+        Stamp { schema: owner.or(self.schema.as_deref()), ..stamp }
     }
 
     /// Returns the row of a start that the consumer has chosen by itself.

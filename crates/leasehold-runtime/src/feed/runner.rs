@@ -184,7 +184,12 @@ where
         if partition.machine.needs_schema(&row) {
             partition.machine.on_schema(own_statement(limit, self.database.current_schema(&mut tx)).await?);
         }
+        let is_orphaned = match partition.machine.other_schema(&row) {
+            Some(owner) => !own_statement(limit, self.database.has_schema(&mut tx, owner)).await?,
+            None => false,
+        };
         own_commit(limit, D::commit(tx)).await?;
+        partition.machine.set_orphaned(is_orphaned);
 
         let position = row.position.clone();
         match (partition.on_loaded(row), self.batch_in_doubt.take()) {
