@@ -101,6 +101,7 @@ pub(crate) mod outage;
 mod pool;
 pub(crate) mod progress;
 pub(crate) mod refused;
+mod row_security;
 pub(crate) mod statements;
 pub(crate) mod topic;
 mod trigger;
@@ -115,6 +116,8 @@ pub use marks::{Marks, accept, retire, write};
 pub use once::{OnceError, SlotTransaction, exactly_once};
 pub use opened::{Opened, Transaction};
 pub use refused::{commit, refused, sql_state};
+#[doc(hidden)]
+pub use row_security::may_hide_rows;
 pub use statements::Isolation;
 pub use trigger::FenceTrigger;
 

@@ -28,6 +28,9 @@ pub(crate) enum Error {
     /// The database has refused, as for a missing right.
     #[error("{0}")]
     Denied(String),
+    /// The role may read the offsets, but row security could hide some.
+    #[error("{0}")]
+    Hidden(String),
     /// The database cannot be reached. Nothing was changed.
     #[error("{0}")]
     Unavailable(String),
@@ -41,6 +44,7 @@ impl From<AdminError> for Error {
         let why = masked(&error.to_string()).into_owned();
         match error.kind() {
             AdminErrorKind::Invalid | AdminErrorKind::NotFound | AdminErrorKind::Refused => Self::Usage(why),
+            AdminErrorKind::Failed if error.has_hidden_rows() => Self::Hidden(why),
             AdminErrorKind::Failed => Self::Denied(why),
             _ => Self::Unknown(why),
         }
@@ -63,7 +67,7 @@ impl From<Error> for Exit {
         say::note(&error);
         match error {
             Error::Usage(_) => Self::Usage,
-            Error::Denied(_) | Error::Unavailable(_) => Self::Unreachable,
+            Error::Denied(_) | Error::Hidden(_) | Error::Unavailable(_) => Self::Unreachable,
             Error::Unknown(_) => {
                 say::note("it is unknown whether the change was made; check with `leasehold feed list`");
                 Self::Unknown

@@ -94,7 +94,7 @@ pub(super) async fn doctor(doctor: Doctor, common: Common) -> Result<Exit, Exit>
         }
         _ => None,
     };
-    let needs_entities = !feeds_report.as_ref().is_some_and(feeds::Report::has_consumers);
+    let needs_entities = feeds_report.is_none();
     let entities_result =
         OptionFuture::from(database.map(|url| Box::pin(entities::check(url, needs_entities)))).await;
 
@@ -109,6 +109,10 @@ pub(super) async fn doctor(doctor: Doctor, common: Common) -> Result<Exit, Exit>
             text += &report.text();
         }
         Some(Err(failed)) => exit = failed,
+        // Nothing in the database could be checked, and the report of the feeds says why.
+        Some(Ok(None)) if !feeds_report.as_ref().is_some_and(feeds::Report::has_consumers) => {
+            exit = Exit::Unreachable;
+        }
         Some(Ok(None)) | None => {}
     }
     if let Some(report) = feeds_report {

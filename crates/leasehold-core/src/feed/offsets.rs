@@ -73,6 +73,19 @@ impl Skip {
     }
 }
 
+/// The cause of a [`FencedError::Failed`] for a read that may lack rows.
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "row security could hide rows of {table} from this role; drop any restrictive policy, and let the owner run: \
+     CREATE POLICY {role} ON {table} TO {role} USING (true)"
+)]
+pub struct HiddenRows {
+    /// The quoted name of the table.
+    pub table: String,
+    /// The quoted name of the role.
+    pub role: String,
+}
+
 /// What one transaction of an operator writes.
 #[derive(Debug, Default)]
 pub struct Edit {
@@ -85,6 +98,7 @@ pub struct Edit {
 /// A database whose offsets an operator can read and change.
 pub trait Offsets: Destination {
     /// Returns the rows of one consumer, or all. Without their table, there are none. It works in a read-only session.
+    /// It fails with [`HiddenRows`] instead of leaving any out.
     fn rows(
         &self,
         consumer: Option<&str>,
@@ -92,6 +106,12 @@ pub trait Offsets: Destination {
 
     /// Is like [`rows`](Self::rows) for the last [`MAX_LISTED_SKIPS`] skips, the newest first.
     fn skips(&self, consumer: Option<&str>) -> impl Future<Output = Result<Vec<Skip>, FencedError>> + Send;
+
+    /// Returns whether the lags of topics can be asked for. A program without topics may lack their functions, or the
+    /// right to them.
+    fn may_list_topics(&self) -> impl Future<Output = Result<bool, FencedError>> + Send {
+        async { Ok(true) }
+    }
 
     /// Locks rows, which waits for their open batches, and stores what `decide` makes of them in the same transaction.
     ///

@@ -121,7 +121,10 @@ pub(crate) fn failure(quoted_schema: &str, code: Option<&SqlState>, message: &st
             )
         }
         Some(&SqlState::INSUFFICIENT_PRIVILEGE) => {
-            format!("GRANT SELECT, INSERT, UPDATE ON {quoted_schema}.progress TO this role")
+            format!(
+                "GRANT SELECT, INSERT, UPDATE ON {quoted_schema}.progress TO this role, and under row security give it a \
+                 policy with USING (true)"
+            )
         }
         Some(&SqlState::LOCK_NOT_AVAILABLE) => {
             return FencedError::unknown(format!(

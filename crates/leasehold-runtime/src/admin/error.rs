@@ -4,7 +4,7 @@ use crate::{
     observe::resources::cause_of,
     topic::{TopicError, TopicErrorKind},
 };
-use leasehold_core::FencedError;
+use leasehold_core::{FencedError, feed::offsets::HiddenRows};
 use std::{error::Error, fmt};
 
 /// Why an operation of [`Feeds`](super::Feeds) has failed. Its message names the cause, and the remedy if there is one.
@@ -14,6 +14,7 @@ use std::{error::Error, fmt};
 pub struct AdminError {
     kind: AdminErrorKind,
     message: String,
+    has_hidden_rows: bool,
 }
 
 /// What is known after an [`AdminError`]. Only after `Unknown` may anything have changed.
@@ -38,7 +39,7 @@ pub enum AdminErrorKind {
 
 impl AdminError {
     pub(super) fn new(kind: AdminErrorKind, message: impl Into<String>) -> Self {
-        Self { kind, message: message.into() }
+        Self { kind, message: message.into(), has_hidden_rows: false }
     }
 
     pub(super) fn invalid(message: impl Into<String>) -> Self {
@@ -51,7 +52,10 @@ impl AdminError {
 
     pub(super) fn of_read(error: FencedError) -> Self {
         let kind = if error.is_unknown() { AdminErrorKind::Unknown } else { AdminErrorKind::Failed };
-        Self::new(kind, format!("cannot read the state of the consumers: {}", cause_of(&error)))
+        Self {
+            has_hidden_rows: matches!(&error, FencedError::Failed(cause) if cause.is::<HiddenRows>()),
+            ..Self::new(kind, format!("cannot read the state of the consumers: {}", cause_of(&error)))
+        }
     }
 
     pub(super) fn of_write(error: FencedError) -> Self {
@@ -66,6 +70,13 @@ impl AdminError {
     #[must_use]
     pub const fn kind(&self) -> AdminErrorKind {
         self.kind
+    }
+
+    /// Returns whether row security is the cause, so that the role has the right to read.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn has_hidden_rows(&self) -> bool {
+        self.has_hidden_rows
     }
 
     /// Returns whether the change may have taken effect. Only a [rewind](super::ConsumerAdmin::rewind) of a consumer

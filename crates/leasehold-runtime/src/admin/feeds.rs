@@ -57,7 +57,7 @@ impl<D: Topics> Feeds<D> {
     /// database cannot report that there, so such a stall shows only in its log and its metrics.
     ///
     /// # Errors
-    /// Those of the database.
+    /// Those of the database. `Failed` if row-level security could hide offsets from the role.
     pub async fn list(&self) -> Result<Vec<ConsumerStatus>, AdminError> {
         let rows = Rows::read(&self.database, None).await?;
         let mut consumers = Vec::new();
@@ -70,8 +70,8 @@ impl<D: Topics> Feeds<D> {
                 parked_keys: None,
             });
         }
-        // A program without topics has neither their functions nor a right to them.
-        if !rows.topics().is_empty() {
+        // A program without topics has neither their functions nor a right to them. A subscription can lack its rows.
+        if !rows.topics().is_empty() || self.database.may_list_topics().await.map_err(AdminError::of_read)? {
             consumers.extend(self.list_subscriptions(&rows).await?);
         }
         consumers.sort_by(|a, b| (&a.name, &a.topic).cmp(&(&b.name, &b.topic)));

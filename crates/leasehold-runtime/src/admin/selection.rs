@@ -111,7 +111,10 @@ impl Target {
         let topic = topic.clone().or_else(|| Some(Shard::of(key.as_ref()?)?.topic));
         let mut selection = Selection { topic: None, partitions: rows.plain() };
         if topic.is_some() || selection.partitions.is_empty() {
-            let topics = topic.map_or_else(|| rows.topics(), |topic| [topic].into());
+            let mut topics = topic.map_or_else(|| rows.topics(), |topic| [topic].into());
+            if topics.is_empty() {
+                topics = self.topics_without_rows(database).await?;
+            }
             selection = self.select_subscription(database, &rows, topics).await?;
         } else if source.is_none()
             && let Some((topic, _)) = self.subscriptions(database, rows.topics()).await?.first()
@@ -128,6 +131,15 @@ impl Target {
             }
         }
         Ok(selection)
+    }
+
+    /// Returns the topics of a consumer that has lost all its offsets.
+    async fn topics_without_rows(&self, database: &impl Log) -> Result<BTreeSet<String>, AdminError> {
+        if !database.may_list_topics().await.map_err(AdminError::of_read)? {
+            return Ok(BTreeSet::new());
+        }
+        let lags = database.lags().await.map_err(AdminError::of_read)?.into_iter();
+        Ok(lags.filter(|lag| lag.consumer.as_ref() == Some(&self.consumer)).map(|lag| lag.topic).collect())
     }
 
     /// Returns those of the topics to which the consumer is subscribed, with its count of shards.

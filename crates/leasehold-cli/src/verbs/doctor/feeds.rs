@@ -31,10 +31,11 @@ pub(super) async fn check(url: &str) -> Option<Report> {
         Ok(consumers) if consumers.is_empty() => return None,
         Ok(consumers) => consumers,
         Err(why) => {
-            let finding = Finding {
-                severity: Severity::Info,
-                code: "blind",
-                text: format!("Feeds were not checked: {why}."),
+            let text = format!("Feeds were not checked: {why}");
+            // A role that only holds leases needs no right to read offsets.
+            let finding = match why {
+                Error::Hidden(_) => Finding { severity: Severity::Danger, code: "row-security", text },
+                _ => Finding { severity: Severity::Info, code: "blind", text: text + "." },
             };
             return Some(Report { address, consumers: 0, findings: vec![finding] });
         }

@@ -3,12 +3,12 @@
 //! These statements need no function, so they work for a program without topics. Only a skip needs a table of its own.
 
 use super::{LIMIT_WAIT, Server, TextRow, decode, inspect, text};
-use crate::postgres::{idle::limit_idle, statements::check_writable, trigger::quote_literal};
+use crate::postgres::{idle::limit_idle, may_hide_rows, statements::check_writable, trigger::quote_literal};
 use leasehold_core::{
     FencedError,
     feed::{
         destination::{Key, Row},
-        offsets::{Edit, MAX_LISTED_SKIPS, Skip, StoredRow},
+        offsets::{Edit, HiddenRows, MAX_LISTED_SKIPS, Skip, StoredRow},
     },
 };
 use leasehold_postgres_locks::work::FLUSH;
@@ -39,6 +39,10 @@ macro_rules! offsets_methods {
             offsets::skips(self, consumer).await
         }
 
+        async fn may_list_topics(&self) -> Result<bool, FencedError> {
+            offsets::may_call(self, "topic_lags").await
+        }
+
         async fn edit<A: Send + 'static>(
             &self,
             keys: Vec<Key>,
@@ -59,9 +63,17 @@ async fn list<S: Server>(
     order: &str,
 ) -> Result<Vec<S::Row>, FencedError> {
     let table = format!("{}.{table}", server.schema());
-    let has_table = inspect(server, format!("pg_catalog.to_regclass({}) IS NOT NULL", text(&table))).await?;
-    if !has_table.first().is_some_and(|row| row.is_true(0)) {
-        return Ok(Vec::new());
+    let is_read_only = true;
+    // A role without the right to the table gets the server's own error below.
+    let select = format!(
+        "pg_catalog.has_table_privilege(id, 'SELECT') AND {}, pg_catalog.quote_ident(CURRENT_USER) \
+         FROM (SELECT pg_catalog.to_regclass({})::pg_catalog.oid) found (id) WHERE id IS NOT NULL",
+        may_hide_rows("id", is_read_only),
+        text(&table)
+    );
+    let Some(found) = inspect(server, select).await?.pop() else { return Ok(Vec::new()) };
+    if found.is_true(0) {
+        return Err(FencedError::failed(HiddenRows { table, role: found.required(1)? }));
     }
     let filter = consumer.map(|name| format!("WHERE consumer OPERATOR(pg_catalog.=) {}", text(name)));
     inspect(server, format!("{columns} FROM {table} {} {order}", filter.unwrap_or_default())).await
@@ -90,6 +102,13 @@ pub(crate) async fn skips(server: &impl Server, consumer: Option<&str>) -> Resul
     rows.iter()
         .map(|row| Skip::decode(|index| row.required(index), UNIX_EPOCH + decode::micros(row, 7)?))
         .collect()
+}
+
+/// Returns whether one of our functions without arguments exists, and this role may call it.
+pub(crate) async fn may_call(server: &impl Server, function: &str) -> Result<bool, FencedError> {
+    let name = text(&format!("{}.{function}()", server.schema()));
+    let select = format!("pg_catalog.has_function_privilege(pg_catalog.to_regprocedure({name}), 'EXECUTE')");
+    Ok(inspect(server, select).await?.first().is_some_and(|row| row.is_true(0)))
 }
 
 pub(crate) async fn edit<S: Editor, A: Send>(

@@ -37,7 +37,7 @@ async fn read_list(
 ) -> Result<Consumers, Problem> {
     let read = sources.read_feeds(|database| async move {
         match database.list(is_wanted, 0).await {
-            Err(Error::Denied(why)) => Ok(Err(why)),
+            Err(Error::Denied(why) | Error::Hidden(why)) => Ok(Err(why)),
             other => Ok(Ok(other?)),
         }
     });
