@@ -86,6 +86,15 @@ pub struct HiddenRows {
     pub role: String,
 }
 
+/// What one transaction of an operator has found under its locks.
+#[derive(Debug)]
+pub struct Locked {
+    /// The rows, in the order of their keys. A missing one has the position `?`.
+    pub rows: Vec<Row>,
+    /// How many records of the topic were trimmed, or 0 without a topic.
+    pub trimmed: u64,
+}
+
 /// What one transaction of an operator writes.
 #[derive(Debug, Default)]
 pub struct Edit {
@@ -115,10 +124,11 @@ pub trait Offsets: Destination {
 
     /// Locks rows, which waits for their open batches, and stores what `decide` makes of them in the same transaction.
     ///
-    /// `decide` gets them in the order of `keys`, which are distinct. A missing row has the position `?`.
+    /// `keys` are distinct. With a `topic`, it first waits for the trims of that topic, and each later one sees the edit.
     fn edit<A: Send + 'static>(
         &self,
         keys: Vec<Key>,
-        decide: impl FnOnce(Vec<Row>) -> (Edit, A) + Send + 'static,
+        topic: Option<String>,
+        decide: impl FnOnce(Locked) -> (Edit, A) + Send + 'static,
     ) -> impl Future<Output = Result<A, FencedError>> + Send;
 }

@@ -4,7 +4,7 @@ use super::{
     error::AdminError,
     history::{History, unstamped},
     rules,
-    selection::{Decision, Rows, Selection, Target, change},
+    selection::{Decision, Replay, Rows, Selection, Target, change},
     status::{Change, Stall, position_of},
     wait,
 };
@@ -100,7 +100,7 @@ impl<D: Topics> ConsumerAdmin<D> {
     /// # Errors
     /// Those of [all methods](Self).
     pub async fn pause(&self) -> Result<Vec<Change>, AdminError> {
-        self.change_each(self.select().await?, |_, row| Ok(rules::pause(row))).await
+        self.change_each(self.select().await?, None, |_, row| Ok(rules::pause(row))).await
     }
 
     /// Ends a pause. Each worker goes on within 5 s, and first lets its handler [resume](crate::feed::Handler::resume).
@@ -109,7 +109,7 @@ impl<D: Topics> ConsumerAdmin<D> {
     /// # Errors
     /// Those of [all methods](Self).
     pub async fn resume(&self) -> Result<Vec<Change>, AdminError> {
-        self.change_each(self.select().await?, |_, row| Ok(rules::resume(row))).await
+        self.change_each(self.select().await?, None, |_, row| Ok(rules::resume(row))).await
     }
 
     /// Gives the offsets to the consumers whose `search_path` begins with `schema`, which ends their stall `shared`.
@@ -127,14 +127,14 @@ impl<D: Topics> ConsumerAdmin<D> {
             )));
         }
         let schema = schema.to_owned();
-        self.change_each(self.select().await?, move |_, row| Ok(rules::reassign(row, &schema))).await
+        self.change_each(self.select().await?, None, move |_, row| Ok(rules::reassign(row, &schema))).await
     }
 
     /// Moves the consumer back, so that it applies records again. [Pause](Self::pause) it first if you must undo their
     /// effects. It stays paused.
     ///
-    /// If records since [the target](Rewind) were trimmed, a topic refuses at once. Any other source is not asked, and
-    /// its partition stalls at the gap when it runs. So does a topic's, if a trim was under way.
+    /// If records since [the target](Rewind) were trimmed, a topic refuses. It first waits for any trim that is under
+    /// way, which a dry run does not. Any other source is not asked, and its partition stalls at the gap when it runs.
     ///
     /// # Errors
     /// `Refused` if the source cannot do that, or is a topic that lacks those records. `Invalid` for a time or a timed
@@ -155,7 +155,7 @@ impl<D: Topics> ConsumerAdmin<D> {
                 Rewind::Oldest => Ok(rules::move_to(row, OLDEST)),
                 Rewind::After(offset) => rules::rewind_after(key, row, offset, now_millis),
             };
-            return self.change_each(selection, rule).await;
+            return self.change_each(selection, None, rule).await;
         };
 
         let history = History::of(&self.database, &topic).await?;
@@ -173,7 +173,7 @@ impl<D: Topics> ConsumerAdmin<D> {
             Rewind::Time(_) => Ok(rules::rewind_to_offset(row, offset)),
             _ => Ok(rules::move_to(row, &offset.to_string())),
         };
-        self.change_each(selection, rule).await
+        self.change_each(selection, Some(Replay { topic, after: offset.number }), rule).await
     }
 
     /// Passes over the record or the gap at which one partition is stalled, and [remembers](super::Feeds::skips) that.
@@ -196,7 +196,7 @@ impl<D: Topics> ConsumerAdmin<D> {
         let skip_to = skip_to.to_owned();
         let by = by.to_owned();
         let rule = move |partitions: &[StoredRow]| skip(&partitions[0], &skip_to, &by);
-        Ok(change(&self.database, self.is_dry_run, selection.partitions, rule).await?.skip)
+        Ok(change(&self.database, self.is_dry_run, selection.partitions, None, rule).await?.skip)
     }
 
     /// Gives the consumer the name `to`, with its offsets and its pause. Workers with the old name commit nothing more,
@@ -220,7 +220,7 @@ impl<D: Topics> ConsumerAdmin<D> {
             validate_key(&new_keys[0]).map_err(AdminError::invalid)?;
             let rows = Rows::read(&self.database, Some(to)).await?;
             partitions.extend(new_keys.into_iter().map(|key| rows.get(key)));
-            return Ok(change(&self.database, self.is_dry_run, partitions, rename).await?.changes);
+            return Ok(change(&self.database, self.is_dry_run, partitions, None, rename).await?.changes);
         };
 
         validate_subscription(&topic, to)?;
@@ -344,13 +344,14 @@ impl<D: Topics> ConsumerAdmin<D> {
     async fn change_each(
         &self,
         selection: Selection,
+        replay: Option<Replay>,
         rule: impl Fn(&Key, &Row) -> Result<Row, AdminError> + Send + Sync + 'static,
     ) -> Result<Vec<Change>, AdminError> {
         let rule = move |partitions: &[StoredRow]| {
             let rows = partitions.iter().map(|partition| rule(&partition.key, &partition.row));
             Ok(Decision { rows: rows.collect::<Result<_, _>>()?, skip: None })
         };
-        Ok(change(&self.database, self.is_dry_run, selection.partitions, rule).await?.changes)
+        Ok(change(&self.database, self.is_dry_run, selection.partitions, replay, rule).await?.changes)
     }
 
     async fn was_skipped(&self, key: &Key, to: &str) -> Result<bool, AdminError> {
@@ -422,7 +423,7 @@ impl<D: Topics> ConsumerAdmin<D> {
             return Ok(Some(skip));
         }
         let edit = Edit { rows: Vec::new(), skip: Some(skip.clone()) };
-        self.database.edit(Vec::new(), |_| (edit, ())).await.map_err(AdminError::of_write)?;
+        self.database.edit(Vec::new(), None, |_| (edit, ())).await.map_err(AdminError::of_write)?;
         let has_skipped =
             self.database.skip(&topic, consumer, key, id).await.map_err(AdminError::of_write)?;
         Ok(has_skipped.then_some(skip))

@@ -43,7 +43,7 @@ impl<'a, D: Log> History<'a, D> {
     pub(super) async fn check(&self, offset: Offset) -> Result<Offset, AdminError> {
         match self.database.read(&self.whole, offset, 1).await.map_err(AdminError::of_read)? {
             Read::Records { .. } => Ok(offset),
-            Read::Trimmed { skip_to } => Err(self.trimmed_up_to(skip_to)),
+            Read::Trimmed { skip_to } => Err(trimmed_up_to(&self.whole.topic, skip_to)),
             Read::Diverged => {
                 Err(AdminError::refused(format!("the topic {} has no record {offset}", self.whole.topic)))
             }
@@ -60,18 +60,10 @@ impl<'a, D: Log> History<'a, D> {
                 .and_then(|record| record.offset.stamp)
                 .is_none_or(|stamp| time_of(stamp) >= time)
             {
-                return Err(self.trimmed_up_to(self.trimmed));
+                return Err(trimmed_up_to(&self.whole.topic, self.trimmed));
             }
         }
         self.offset_before(time).await
-    }
-
-    fn trimmed_up_to(&self, last: u64) -> AdminError {
-        AdminError::refused(format!(
-            "the records 1 to {last} of the topic {} were trimmed, so a replay from there would be incomplete; if the \
-             rest is enough, start at the oldest record that is left",
-            self.whole.topic
-        ))
     }
 
     /// Returns the offset before the first record that is left, and was appended at `time` or later.
@@ -100,4 +92,11 @@ impl<'a, D: Log> History<'a, D> {
             }
         }
     }
+}
+
+pub(super) fn trimmed_up_to(topic: &str, last: u64) -> AdminError {
+    AdminError::refused(format!(
+        "the records 1 to {last} of the topic {topic} were trimmed, so a replay from there would be incomplete; if the \
+         rest is enough, start at the oldest record that is left"
+    ))
 }

@@ -5,12 +5,13 @@
 
 use super::{
     error::{AdminError, AdminErrorKind},
+    history::trimmed_up_to,
     status::{Change, position_of},
 };
 use crate::topic::validate_count;
 use leasehold_core::feed::{
     destination::{Key, Row, UNDECIDED},
-    offsets::{Edit, Skip, StoredRow},
+    offsets::{Edit, Locked, Skip, StoredRow},
     topic::{Log, SPLIT, Shard},
 };
 use std::{
@@ -45,6 +46,13 @@ pub(super) struct Selection {
 
 /// Rows by their keys.
 pub(super) struct Rows(BTreeMap<Key, StoredRow>);
+
+/// The records of a topic that a change needs.
+pub(super) struct Replay {
+    pub(super) topic: String,
+    /// The number before the first of them.
+    pub(super) after: u64,
+}
 
 /// What a rule has made of the rows that it was given.
 pub(super) struct Decision {
@@ -189,23 +197,29 @@ impl Target {
     }
 }
 
-/// Applies `rule` to these rows under their locks, or only to what was read in a dry run.
+/// Applies `rule` to these rows under their locks, or only to what was read in a dry run. It fails if a record of the
+/// `replay` was trimmed before those locks.
 pub(super) async fn change(
     database: &impl Log,
     is_dry_run: bool,
     seen: Vec<StoredRow>,
+    replay: Option<Replay>,
     rule: impl Fn(&[StoredRow]) -> Result<Decision, AdminError> + Send + Sync + 'static,
 ) -> Result<Outcome, AdminError> {
     let keys: Vec<_> = seen.iter().map(|stored| stored.key.clone()).collect();
     if is_dry_run {
         return Ok(compare(&seen, rule(&seen)?).1);
     }
-    let decide = Arc::new(move |locked| compare_locked(&seen, locked, &rule));
+    let topic = replay.as_ref().map(|replay| replay.topic.clone());
+    let decide = Arc::new(move |Locked { rows, trimmed }| match &replay {
+        Some(replay) if trimmed > replay.after => Err(trimmed_up_to(&replay.topic, trimmed)),
+        _ => compare_locked(&seen, rows, &rule),
+    });
     let mut attempts = 1;
     loop {
         let started_at = Instant::now();
         let has_locks = Arc::new(AtomicBool::new(false));
-        let edit = database.edit(keys.clone(), {
+        let edit = database.edit(keys.clone(), topic.clone(), {
             let decide = decide.clone();
             let has_locks = has_locks.clone();
             move |locked| {

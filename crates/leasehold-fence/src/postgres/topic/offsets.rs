@@ -8,7 +8,7 @@ use leasehold_core::{
     FencedError,
     feed::{
         destination::{Key, Row},
-        offsets::{Edit, HiddenRows, MAX_LISTED_SKIPS, Skip, StoredRow},
+        offsets::{Edit, HiddenRows, Locked, MAX_LISTED_SKIPS, Skip, StoredRow},
     },
 };
 use leasehold_postgres_locks::work::FLUSH;
@@ -46,9 +46,10 @@ macro_rules! offsets_methods {
         async fn edit<A: Send + 'static>(
             &self,
             keys: Vec<Key>,
-            decide: impl FnOnce(Vec<Row>) -> (Edit, A) + Send + 'static,
+            topic: Option<String>,
+            decide: impl FnOnce(leasehold_core::feed::offsets::Locked) -> (Edit, A) + Send + 'static,
         ) -> Result<A, FencedError> {
-            offsets::edit(self, keys, decide).await
+            offsets::edit(self, keys, topic, decide).await
         }
     };
 }
@@ -114,24 +115,41 @@ pub(crate) async fn may_call(server: &impl Server, function: &str) -> Result<boo
 pub(crate) async fn edit<S: Editor, A: Send>(
     server: &S,
     keys: Vec<Key>,
-    decide: impl FnOnce(Vec<Row>) -> (Edit, A) + Send,
+    topic: Option<String>,
+    decide: impl FnOnce(Locked) -> (Edit, A) + Send,
 ) -> Result<A, FencedError> {
     let schema = server.schema();
     let settings = format!("{}, {FLUSH}, {LIMIT_WAIT}, {}", check_writable(), limit_idle(MAX_IDLE_MILLIS));
     // The `BEGIN` adopts the statements before it, so a refusal leaves no aborted transaction.
-    let begin = format!("{settings}; {}BEGIN", lock(schema, &keys));
-    let end = |locked: &[S::Row]| {
-        let rows = locked.iter().skip(1).map(|row| Row::decode(|index| row.optional(index)));
-        match rows.collect::<Result<Vec<_>, _>>() {
-            Ok(rows) if rows.len() == keys.len() => {
-                let (edit, answer) = decide(rows);
-                (write(schema, &edit), Ok(answer))
-            }
-            _ => ("ROLLBACK".to_owned(), Err(decode::unexpected())),
+    let begin = format!("{settings}; {}{}BEGIN", lock_history(schema, topic.as_deref()), lock(schema, &keys));
+    let end = |answer: &[S::Row]| match decode_locked(answer, keys.len()) {
+        Ok(locked) => {
+            let (edit, answer) = decide(locked);
+            (write(schema, &edit), Ok(answer))
         }
+        Err(error) => ("ROLLBACK".to_owned(), Err(error)),
     };
     // The box keeps the client's large future out of those of users.
     Box::pin(server.converse(begin, end)).await?
+}
+
+/// Returns statements whose last row has the count of trimmed records. That read is a statement of its own, so that its
+/// snapshot is taken under the lock. Trims and renames also take this lock before any row.
+fn lock_history(quoted_schema: &str, topic: Option<&str>) -> String {
+    let Some(topic) = topic.map(text) else { return "SELECT 0; ".to_owned() };
+    format!(
+        "SELECT {quoted_schema}.topic_lock_history({topic}); \
+         SELECT COALESCE((SELECT number FROM {quoted_schema}.topic_read({topic}, 0, 1, 0, NULL, 0) \
+           WHERE outcome OPERATOR(pg_catalog.=) 'trimmed'), 0); "
+    )
+}
+
+/// The answer ends with the count of trimmed records, and then a row for each key.
+fn decode_locked(answer: &[impl TextRow], keys: usize) -> Result<Locked, FencedError> {
+    let (before, rows) = answer.split_at(answer.len().saturating_sub(keys));
+    let [_settings, .., trimmed] = before else { return Err(decode::unexpected()) };
+    let rows = rows.iter().map(|row| Row::decode(|index| row.optional(index)));
+    Ok(Locked { rows: rows.collect::<Result<_, _>>()?, trimmed: trimmed.required(0)? })
 }
 
 /// Returns a statement for each row, so that they are locked in the order in which a split locks them. It creates a

@@ -6,7 +6,7 @@ use leasehold_core::{
     FencedError,
     feed::{
         destination::{Key, Row, UNDECIDED},
-        offsets::{Edit, MAX_LISTED_SKIPS, Offsets, Skip, StoredRow},
+        offsets::{Edit, Locked, MAX_LISTED_SKIPS, Offsets, Skip, StoredRow},
         topic::{Tables, time_of},
     },
 };
@@ -42,14 +42,17 @@ impl Offsets for Database {
     async fn edit<A: Send + 'static>(
         &self,
         keys: Vec<Key>,
-        decide: impl FnOnce(Vec<Row>) -> (Edit, A) + Send + 'static,
+        topic: Option<String>,
+        decide: impl FnOnce(Locked) -> (Edit, A) + Send + 'static,
     ) -> Result<A, FencedError> {
         self.in_transaction(TransactionBehavior::Immediate, move |mut file| {
             let mut rows = Vec::new();
             for key in &keys {
                 rows.push(file.row(key)?.unwrap_or_else(|| Row::at(UNDECIDED)));
             }
-            let (edit, answer) = decide(rows);
+            let oldest = topic.map_or(Ok(Vec::new()), |topic| file.entries(&topic, 1, 1))?;
+            let trimmed = oldest.first().map_or(0, |entry| entry.number - 1);
+            let (edit, answer) = decide(Locked { rows, trimmed });
             for (key, row) in edit.rows {
                 file.set_row(&key, Some(row))?;
             }

@@ -5,7 +5,8 @@ use leasehold::{
     FencedError,
     store::feed::{
         destination::{Key, Row, UNDECIDED},
-        offsets::{Edit, MAX_LISTED_SKIPS, Offsets, Skip, StoredRow},
+        offsets::{Edit, Locked, MAX_LISTED_SKIPS, Offsets, Skip, StoredRow},
+        topic::Tables,
     },
 };
 
@@ -38,12 +39,15 @@ impl<T: Send + 'static> Offsets for TestResource<T> {
     async fn edit<A: Send + 'static>(
         &self,
         keys: Vec<Key>,
-        decide: impl FnOnce(Vec<Row>) -> (Edit, A) + Send + 'static,
+        topic: Option<String>,
+        decide: impl FnOnce(Locked) -> (Edit, A) + Send + 'static,
     ) -> Result<A, FencedError> {
         self.change_topics(move |view| {
             let rows =
                 keys.iter().map(|key| view.rows.get(key).cloned().unwrap_or_else(|| Row::at(UNDECIDED)));
-            let (edit, answer) = decide(rows.collect());
+            let oldest = topic.map_or(Ok(Vec::new()), |topic| view.entries(&topic, 1, 1))?;
+            let trimmed = oldest.first().map_or(0, |entry| entry.number - 1);
+            let (edit, answer) = decide(Locked { rows: rows.collect(), trimmed });
             view.rows.extend(edit.rows);
             view.stored.skips.extend(edit.skip);
             Ok(answer)
