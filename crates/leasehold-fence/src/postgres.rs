@@ -148,15 +148,37 @@ pub fn marks_sql(schema: &Identifier) -> String {
 /// `append`.
 #[must_use]
 pub fn grants_sql(schema: &Identifier, role: &str) -> String {
-    let role = format!("\"{}\"", role.replace('"', "\"\""));
+    mark_grants_sql(schema, role) + &feed_grants(schema, role)
+}
+
+/// Returns the part of [`grants_sql`] for fence checks and slot marks. It gives no right to offsets or topics.
+#[doc(hidden)]
+#[must_use]
+pub fn mark_grants_sql(schema: &Identifier, role: &str) -> String {
+    let role = quote_role(role);
     format!(
         "GRANT USAGE ON SCHEMA {schema} TO {role};\n\
          GRANT EXECUTE ON FUNCTION {schema}.fenced(text, text, bigint) TO {role};\n\
-         GRANT SELECT, INSERT, DELETE ON {schema}.slot_mark TO {role};\n\
-         {}{}",
-        progress::grant(&schema.to_string(), &role),
-        topic::install::grant(&schema.to_string(), &role)
+         GRANT SELECT, INSERT, DELETE ON {schema}.slot_mark TO {role};\n"
     )
+}
+
+/// Is [`grants_sql`] for a database that may have no marks, such as one with only entities.
+#[doc(hidden)]
+#[must_use]
+pub fn grants_if_installed_sql(schema: &Identifier, role: &str) -> String {
+    let if_missing = "invalid_schema_name OR undefined_function OR undefined_table";
+    progress::unless(&mark_grants_sql(schema, role), if_missing) + &feed_grants(schema, role)
+}
+
+fn feed_grants(schema: &Identifier, role: &str) -> String {
+    let schema = schema.to_string();
+    let role = quote_role(role);
+    progress::grant(&schema, &role) + &topic::install::grant(&schema, &role)
+}
+
+fn quote_role(role: &str) -> String {
+    format!("\"{}\"", role.replace('"', "\"\""))
 }
 
 /// Returns the query that removes the marks with the lease prefix `$1` and a token from `$2` to `$3`, and

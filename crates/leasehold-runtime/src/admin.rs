@@ -31,7 +31,8 @@
 //! * A consumer with nothing to do notices a change within about 10 s.
 //!
 //! # Rights on PostgreSQL
-//! What `leasehold doctor --print-sql --role` grants is enough. To list, a role needs only `USAGE` on the schema,
+//! What `leasehold doctor --print-sql --role NAME --database URL` grants is enough. To list, a role needs only
+//! `USAGE` on the schema,
 //! `SELECT` on `progress` and `progress_skip`, and with topics `EXECUTE` on `topic_lags`, `relay_statuses`,
 //! `relay_parked` and `relay_waiting`. Its session may be read-only.
 

@@ -620,7 +620,8 @@ pub struct Doctor {
     /// Print the SQL that `--migrate` would run on an empty PostgreSQL database.
     #[arg(long, conflicts_with_all = ["length", "json"])]
     pub print_sql: bool,
-    /// With `--print-sql`: also print the SQL that gives this role the rights to use the store, and to serve entities.
+    /// With `--print-sql`: also print the SQL that gives this role its rights. Those for the store cover leases, fenced
+    /// writes and slot marks. Only with --database does it get consumers, all topics and relays, and entities.
     #[arg(long, value_name = "ROLE", requires = "print_sql")]
     pub role: Option<String>,
     /// The database of entities and feeds.

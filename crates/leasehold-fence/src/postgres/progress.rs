@@ -50,7 +50,7 @@ pub(super) fn create_progress_if_allowed(quoted_schema: &str) -> String {
 pub(super) fn grant(quoted_schema: &str, quoted_role: &str) -> String {
     unless(
         &format!("GRANT SELECT, INSERT, UPDATE ON {quoted_schema}.progress TO {quoted_role};"),
-        "undefined_table OR insufficient_privilege",
+        "invalid_schema_name OR undefined_table OR insufficient_privilege",
     )
 }
 

@@ -72,7 +72,7 @@ fn marks_schema(config: &Config) -> Option<fences::Identifier> {
 
 /// Runs `--print-sql`: prints the statements that create the tables, without connecting to a server.
 ///
-/// `database` is the address of the entities' database. If `role` is given, its grants are printed too.
+/// `database` is the address of the database of entities and feeds. If `role` is given, its grants are printed too.
 pub(super) fn print_sql(common: Common, database: Option<&str>, role: Option<&str>) -> Result<Exit, Exit> {
     let postgres_database = database.filter(|url| is_postgres(url));
     // Another kind of store is skipped if there is SQL for entities to print. Otherwise `parse_config`
@@ -84,24 +84,31 @@ pub(super) fn print_sql(common: Common, database: Option<&str>, role: Option<&st
         text += &store_sql(&parse_config(common.store)?, role)?;
     }
     if let Some(url) = postgres_database {
-        text += &entities_sql(&parse_config(Some(url.to_owned()))?, role)?;
+        text += &database_sql(&parse_config(Some(url.to_owned()))?, role)?;
     }
     Ok(say::answer(&text, Exit::Done))
 }
 
-/// Returns the SQL for the tables of entities, followed by the grants for `role`.
-fn entities_sql(config: &Config, role: Option<&str>) -> Result<String, Exit> {
+/// Returns the SQL for the tables of entities, followed by the grants that open entities and feeds to `role`.
+fn database_sql(config: &Config, role: Option<&str>) -> Result<String, Exit> {
     let tables = Storage::postgres_sql(config.schema().as_str()).map_err(admin::Error::from)?;
     let mut text = format!("\n{tables}");
     if let Some(role) = role {
         validate_role(config, role)?;
         let grants = admin::grants_sql(config.schema(), role);
         text += &format!("\n-- What a role needs to serve entities.\n\n{grants}");
+        if let Some(schema) = marks_schema(config) {
+            let grants = fences::grants_if_installed_sql(&schema, role);
+            text += &format!(
+                "\n-- What it needs for consumers, and for all topics and relays, if the database has their tables.\n\n{grants}"
+            );
+        }
     }
     Ok(text)
 }
 
-/// Returns the SQL for the tables of leases and marks, followed by the grants for `role`.
+/// Returns the SQL for the tables of leases, marks and feeds, followed by the grants for `role`. Those leave the feeds
+/// out, because a host that only holds leases must neither read records nor move offsets.
 fn store_sql(config: &Config, role: Option<&str>) -> Result<String, Exit> {
     let mut text = format!("{}\n", layout_sql(config.schema()));
     if let Some(schema) = marks_schema(config) {
@@ -110,10 +117,8 @@ fn store_sql(config: &Config, role: Option<&str>) -> Result<String, Exit> {
     if let Some(role) = role {
         text += &format!("\n-- What a role needs to use the store.\n\n{}", store_grants(config, role)?);
         if let Some(schema) = marks_schema(config) {
-            let grants = fences::grants_sql(&schema, role);
-            text += &format!(
-                "\n-- What it needs to write behind fences, to mark slots, and to use topics.\n\n{grants}"
-            );
+            let grants = fences::mark_grants_sql(&schema, role);
+            text += &format!("\n-- What it needs to write behind fences, and to mark slots.\n\n{grants}");
         }
     }
     Ok(text)
