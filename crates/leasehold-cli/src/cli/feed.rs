@@ -129,7 +129,8 @@ pub enum FeedChange {
     },
     /// Move the offsets of a consumer, or the queues of a relay, to another name.
     ///
-    /// Replicas that still run the old name commit nothing more. To roll back, rename it back.
+    /// Replicas that still run the old name commit nothing more, and it cannot subscribe again at their next start. To roll
+    /// back, rename it back.
     Rename {
         /// Which consumer.
         #[command(flatten)]
@@ -154,6 +155,8 @@ pub enum FeedChange {
         dry_run: bool,
     },
     /// Delete the subscription and the offsets of a topic's consumer or relay. Its replicas commit nothing more.
+    ///
+    /// The name cannot subscribe again until `feed revive`, so that an old replica does not apply the topic once more.
     Unsubscribe {
         /// Which consumer.
         #[command(flatten)]
@@ -161,6 +164,19 @@ pub enum FeedChange {
         /// Also delete the records that a relay has yet to deliver. Otherwise they keep it subscribed.
         #[arg(long)]
         discard: bool,
+    },
+    /// Let a name that was renamed or unsubscribed subscribe to its topic again.
+    ///
+    /// It then begins as a new consumer, so first remove it from each replica that subscribes at its start, unless you want that.
+    Revive {
+        /// The name of the consumer, or `relay:NAME`.
+        consumer: String,
+        /// Its topic.
+        #[arg(long, allow_hyphen_values = true)]
+        topic: String,
+        /// Change nothing, and print what would change.
+        #[arg(long)]
+        dry_run: bool,
     },
     /// Raise the count of shards of a topic's consumer. It waits from then on, until one of its replicas is restarted.
     Split {
@@ -211,7 +227,9 @@ impl FeedChange {
             | Self::Unsubscribe { of, .. }
             | Self::Split { of, .. }
             | Self::Retry { of, .. } => of.dry_run,
-            Self::Subscribe { dry_run, .. } | Self::Trim { dry_run, .. } => *dry_run,
+            Self::Subscribe { dry_run, .. } | Self::Revive { dry_run, .. } | Self::Trim { dry_run, .. } => {
+                *dry_run
+            }
         }
     }
 }

@@ -81,6 +81,8 @@ pub(crate) enum Outcome {
     Offsets(Vec<Change>),
     /// `None` if it was skipped before.
     Skipped(Option<Skipped>),
+    /// Whether the name was retired.
+    Revived(bool),
     /// The records that were deleted, or the keys that are retried.
     Count(u64),
 }
@@ -260,6 +262,7 @@ async fn apply<D: Topics>(feeds: &Feeds<D>, change: &FeedChange, by: &str) -> Re
         }
         FeedChange::Unsubscribe { of, discard: false } => Outcome::Offsets(consumer(of).unsubscribe().await?),
         FeedChange::Unsubscribe { of, discard: true } => Outcome::Offsets(consumer(of).discard().await?),
+        FeedChange::Revive { consumer, topic, .. } => Outcome::Revived(feeds.revive(topic, consumer).await?),
         FeedChange::Split { of, shards } => Outcome::Offsets(consumer(of).split(*shards).await?),
         FeedChange::Trim { topic, older_than, .. } => Outcome::Count(feeds.trim(topic, *older_than).await?),
         FeedChange::Retry { of, key: None, .. } => Outcome::Count(consumer(of).retry(None).await?),

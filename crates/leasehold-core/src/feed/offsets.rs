@@ -122,6 +122,13 @@ pub trait Offsets: Destination {
         async { Ok(true) }
     }
 
+    /// Returns whether a name is known to be retired in a topic. It changes nothing.
+    fn is_retired(
+        &self,
+        topic: &str,
+        consumer: &str,
+    ) -> impl Future<Output = Result<bool, FencedError>> + Send;
+
     /// Locks rows, which waits for their open batches, and stores what `decide` makes of them in the same transaction.
     ///
     /// `keys` are distinct. With a `topic`, it first waits for the trims of that topic, and each later one sees the edit.

@@ -200,7 +200,7 @@ impl<D: Topics> ConsumerAdmin<D> {
     }
 
     /// Gives the consumer the name `to`, with its offsets and its pause. Workers with the old name commit nothing more,
-    /// and stall. To roll the deploy back, rename it back.
+    /// and stall. In a topic, that name is [retired](super::Feeds::revive). To roll the deploy back, rename it back.
     ///
     /// It returns the partitions of the old name, and then those of the new one.
     ///
@@ -272,7 +272,8 @@ impl<D: Topics> ConsumerAdmin<D> {
         Ok(replacement(&shards, Shard::keys(&topic, consumer, count).collect()))
     }
 
-    /// Is [`Topic::unsubscribe`](crate::topic::Topic::unsubscribe), and returns the shards that it has removed.
+    /// Is [`Topic::unsubscribe`](crate::topic::Topic::unsubscribe), and returns the shards that it has removed. The name
+    /// is then [retired](super::Feeds::revive).
     ///
     /// # Errors
     /// `Refused` if the consumer reads no topic. A relay with records in its queues fails with `Refused` or `Failed`. A

@@ -113,7 +113,8 @@ impl<D: Topics> Feeds<D> {
     /// A dry run does not know the position at which [`Start::Next`] would begin.
     ///
     /// # Errors
-    /// `Invalid` for a bad name or count. `Refused` if the consumer is subscribed with another count.
+    /// `Invalid` for a bad name or count. `Refused` if the consumer is subscribed with another count, or if its name
+    /// is [retired](Self::revive).
     pub async fn subscribe(
         &self,
         topic: &str,
@@ -135,6 +136,12 @@ impl<D: Topics> Feeds<D> {
             }
             None => {}
         }
+        if self.database.is_retired(topic, consumer).await.map_err(AdminError::of_read)? {
+            return Err(AdminError::refused(format!(
+                "{consumer} was renamed or unsubscribed from {topic}, and would apply its records again; if you want \
+                 that, first run `leasehold feed revive {consumer} --topic {topic}`"
+            )));
+        }
         let before = Rows::read(&self.database, Some(consumer)).await?;
         let mut changes = Vec::new();
         for key in Shard::keys(topic, consumer, count) {
@@ -150,6 +157,19 @@ impl<D: Topics> Feeds<D> {
             }
         }
         Ok(changes)
+    }
+
+    /// Is [`Topic::revive`](crate::topic::Topic::revive): it lets a name that was renamed or unsubscribed be subscribed
+    /// again, and returns whether that name was retired.
+    ///
+    /// # Errors
+    /// `Invalid` for a bad name.
+    pub async fn revive(&self, topic: &str, consumer: &str) -> Result<bool, AdminError> {
+        validate_subscription(topic, consumer)?;
+        if self.is_dry_run {
+            return self.database.is_retired(topic, consumer).await.map_err(AdminError::of_read);
+        }
+        self.database.revive(topic, consumer).await.map_err(AdminError::of_write)
     }
 
     /// Is [`Topic::trim`](crate::topic::Topic::trim). A dry run estimates the number of records, by this host's clock.

@@ -36,7 +36,6 @@ pub(super) fn print(args: &FeedChange, outcome: &Outcome, is_json: bool) -> Exit
 fn lines(args: &FeedChange, outcome: &Outcome) -> Vec<(Value, String)> {
     match (outcome, args) {
         (Outcome::Offsets(changes), _) => changes.iter().map(offset_line).collect(),
-        (Outcome::Skipped(None), _) => Vec::new(),
         (Outcome::Skipped(Some(skip)), _) => {
             let text = format!(
                 "{} of {} in {} ({}): {}",
@@ -44,12 +43,16 @@ fn lines(args: &FeedChange, outcome: &Outcome) -> Vec<(Value, String)> {
             );
             vec![(json!(skip), text)]
         }
+        (Outcome::Revived(true), FeedChange::Revive { consumer, topic, .. }) => {
+            vec![(json!({ "consumer": consumer, "topic": topic }), format!("{consumer} in {topic}"))]
+        }
         (Outcome::Count(count), FeedChange::Trim { topic, .. }) => {
             vec![(
                 json!({ "topic": topic, "records": count }),
                 format!("{} of {topic}", counted(*count, "record")),
             )]
         }
+        (Outcome::Skipped(None) | Outcome::Revived(_), _) => Vec::new(),
         (Outcome::Count(count), _) => vec![(json!({ "keys": count }), counted(*count, "parked key"))],
     }
 }
@@ -79,6 +82,7 @@ const fn verb_forms(args: &FeedChange) -> (&'static str, &'static str) {
         FeedChange::Rename { .. } | FeedChange::Split { .. } => ("move", "moved"),
         FeedChange::Subscribe { .. } => ("subscribe", "subscribed"),
         FeedChange::Unsubscribe { .. } => ("unsubscribe", "unsubscribed"),
+        FeedChange::Revive { .. } => ("revive", "revived"),
         FeedChange::Trim { .. } => ("delete", "deleted"),
         FeedChange::Retry { .. } => ("retry", "retried"),
     }
@@ -96,6 +100,7 @@ const fn why_nothing(args: &FeedChange) -> &'static str {
         FeedChange::Rename { .. } => "it has that name already",
         FeedChange::Subscribe { .. } => "it is subscribed already, and keeps its offsets",
         FeedChange::Unsubscribe { .. } => "it is not subscribed",
+        FeedChange::Revive { .. } => "that name is not retired in that topic",
         FeedChange::Split { .. } => "it has that count already",
         FeedChange::Trim { .. } => {
             "the topic has no record that is old enough, and that all its consumers have read"
@@ -119,7 +124,12 @@ fn next_step(args: &FeedChange, outcome: &Outcome) -> Option<&'static str> {
         FeedChange::Split { .. } => {
             Some("now restart the consumer's replicas; the old shards commit nothing more")
         }
-        FeedChange::Rename { .. } => Some("now deploy the new name; the old one commits nothing more"),
+        FeedChange::Rename { .. } => {
+            Some("now deploy the new name; the old one commits nothing more, and cannot subscribe again")
+        }
+        FeedChange::Unsubscribe { .. } => {
+            Some("the name cannot subscribe again until `leasehold feed revive`")
+        }
         _ => None,
     }
 }

@@ -40,7 +40,11 @@ macro_rules! offsets_methods {
         }
 
         async fn may_list_topics(&self) -> Result<bool, FencedError> {
-            offsets::may_call(self, "topic_lags").await
+            offsets::may_call(self, "topic_lags()").await
+        }
+
+        async fn is_retired(&self, name: &str, who: &str) -> Result<bool, FencedError> {
+            offsets::is_retired(self, name, who).await
         }
 
         async fn edit<A: Send + 'static>(
@@ -105,11 +109,25 @@ pub(crate) async fn skips(server: &impl Server, consumer: Option<&str>) -> Resul
         .collect()
 }
 
-/// Returns whether one of our functions without arguments exists, and this role may call it.
-pub(crate) async fn may_call(server: &impl Server, function: &str) -> Result<bool, FencedError> {
-    let name = text(&format!("{}.{function}()", server.schema()));
+/// Returns whether one of our functions exists, and this role may call it.
+pub(crate) async fn may_call(server: &impl Server, signature: &str) -> Result<bool, FencedError> {
+    let name = text(&format!("{}.{signature}", server.schema()));
     let select = format!("pg_catalog.has_function_privilege(pg_catalog.to_regprocedure({name}), 'EXECUTE')");
     Ok(inspect(server, select).await?.first().is_some_and(|row| row.is_true(0)))
+}
+
+/// Only functions may read the retired names, so this revives the name, and rolls that back.
+pub(crate) async fn is_retired(
+    server: &impl Server,
+    topic: &str,
+    consumer: &str,
+) -> Result<bool, FencedError> {
+    if !may_call(server, "revive(pg_catalog.text, pg_catalog.text)").await? {
+        return Ok(false);
+    }
+    let call = format!("{}.revive({}, {})", server.schema(), text(topic), text(consumer));
+    let sql = format!("{}, {LIMIT_WAIT}; SELECT {call}; BEGIN; ROLLBACK", check_writable());
+    Ok(Box::pin(server.query(sql)).await?.last().is_some_and(|row| row.is_true(0)))
 }
 
 pub(crate) async fn edit<S: Editor, A: Send>(

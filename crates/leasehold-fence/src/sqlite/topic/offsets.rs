@@ -39,6 +39,14 @@ impl Offsets for Database {
         self.list("leasehold_progress_skip", sql, consumer, decode).await
     }
 
+    async fn is_retired(&self, topic: &str, consumer: &str) -> Result<bool, FencedError> {
+        let [topic, consumer] = [topic, consumer].map(str::to_owned);
+        self.in_transaction(TransactionBehavior::Deferred, move |file| {
+            Ok(file.has_table("leasehold_retired")? && file.is_retired(&topic, &consumer)?)
+        })
+        .await
+    }
+
     async fn edit<A: Send + 'static>(
         &self,
         keys: Vec<Key>,

@@ -35,6 +35,11 @@ impl<T: Send + 'static> Offsets for TestResource<T> {
         .await
     }
 
+    async fn is_retired(&self, topic: &str, consumer: &str) -> Result<bool, FencedError> {
+        let [topic, consumer] = [topic, consumer].map(str::to_owned);
+        self.read_topics(move |view| view.is_retired(&topic, &consumer)).await
+    }
+
     /// There are no row locks. An open batch fails at its commit instead.
     async fn edit<A: Send + 'static>(
         &self,
