@@ -161,7 +161,7 @@ pub enum FeedChange {
         /// Which consumer.
         #[command(flatten)]
         of: FeedConsumer,
-        /// Also delete the records that a relay has yet to deliver. Otherwise they keep it subscribed.
+        /// Also drop the records that a relay has yet to deliver, in its queues or still in the topic. Otherwise they keep it subscribed.
         #[arg(long)]
         discard: bool,
     },

@@ -276,19 +276,15 @@ impl<D: Topics> ConsumerAdmin<D> {
     /// is then [retired](super::Feeds::revive).
     ///
     /// # Errors
-    /// `Refused` if the consumer reads no topic. A relay with records in its queues fails with `Refused` or `Failed`. A
-    /// repetition fails with `NotFound`.
+    /// `Refused` if the consumer reads no topic. A relay with records in its queues or after its offset fails
+    /// with `Refused`, or with `Failed` if they have only just come. A repetition fails with `NotFound`.
     pub async fn unsubscribe(&self) -> Result<Vec<Change>, AdminError> {
         let (topic, shards) = self.select_subscription().await?;
         let consumer = &self.target.consumer;
-        if consumer.starts_with(PREFIX) {
-            let mut relays = self.database.statuses().await.map_err(AdminError::of_read)?;
-            relays.retain(|relay| relay.topic == topic && relay.consumer == *consumer);
-            if relays.iter().any(|relay| relay.parked_keys > 0 || !relay.due_for.is_zero()) {
-                return Err(AdminError::refused(format!(
-                    "records wait in the queues of {consumer}; let it deliver them, or discard them"
-                )));
-            }
+        if consumer.starts_with(PREFIX) && self.has_undelivered_records(&topic).await? {
+            return Err(AdminError::refused(format!(
+                "records wait for {consumer}; let it deliver them, or drop them with `leasehold feed unsubscribe --discard`"
+            )));
         }
         if !self.is_dry_run {
             self.database.unsubscribe(&topic, consumer).await.map_err(AdminError::of_write)?;
@@ -430,7 +426,7 @@ impl<D: Topics> ConsumerAdmin<D> {
         Ok(has_skipped.then_some(skip))
     }
 
-    /// Is [`unsubscribe`](Self::unsubscribe) that also deletes the records in the relay's queues.
+    /// Is [`unsubscribe`](Self::unsubscribe) that also drops the records that the relay has yet to deliver.
     ///
     /// # Errors
     /// Those of [all methods](Self).
@@ -440,6 +436,21 @@ impl<D: Topics> ConsumerAdmin<D> {
             self.database.discard(&topic, &self.target.consumer).await.map_err(AdminError::of_write)?;
         }
         Ok(replacement(&shards, Vec::new()))
+    }
+
+    /// A round moves records from the topic into the queues, so the topic is asked first.
+    async fn has_undelivered_records(&self, topic: &str) -> Result<bool, AdminError> {
+        let consumer = &self.target.consumer;
+        let lags = self.database.lags().await.map_err(AdminError::of_read)?;
+        if lags
+            .iter()
+            .any(|lag| lag.topic == topic && lag.consumer.as_ref() == Some(consumer) && lag.records > 0)
+        {
+            return Ok(true);
+        }
+        let mut relays = self.database.statuses().await.map_err(AdminError::of_read)?;
+        relays.retain(|relay| relay.topic == topic && relay.consumer == *consumer);
+        Ok(relays.iter().any(|relay| relay.parked_keys > 0 || !relay.due_for.is_zero()))
     }
 
     async fn select_relay(&self) -> Result<(String, Vec<StoredRow>), AdminError> {
