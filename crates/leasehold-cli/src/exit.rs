@@ -17,7 +17,8 @@ pub enum Exit {
     Child(ChildStatus),
     /// This process received termination signal n before it had started a command: 128+n.
     Signalled(i32),
-    /// `schedule list --check` found a schedule that needs attention, or `feed list --check` a stall: 1.
+    /// `schedule list --check` found a schedule that needs attention, `feed list --check` a stall, or `doctor`
+    /// damage from a move of the database: 1.
     Failing,
     /// The command line was wrong: 64. Nothing was sent to any store, no command was started.
     Usage,

@@ -6,5 +6,5 @@ mod database;
 pub(crate) mod text;
 mod view;
 
-pub(crate) use database::{Error, FeedDatabase, Outcome, choose_address};
+pub(crate) use database::{Error, FeedDatabase, Outcome, SEQUENCE_IS_BEHIND, choose_address};
 pub(crate) use view::{Consumer, Parked, Partition, Remedy, Skipped, Stall, count_text, position_text};

@@ -171,6 +171,30 @@ pub fn grants_if_installed_sql(schema: &Identifier, role: &str) -> String {
     progress::unless(&mark_grants_sql(schema, role), if_missing) + &feed_grants(schema, role)
 }
 
+/// Returns a query for the names of our functions that have their owner's rights, and that every role may call, although
+/// an installation would close them.
+#[doc(hidden)]
+#[must_use]
+pub fn open_functions_sql(schema: &Identifier) -> String {
+    const EQUALS: &str = "OPERATOR(pg_catalog.=)";
+    let marks = install::marks();
+    let topics = topic::install::objects();
+    // The setting tells ours from a user's function of the same name. Only `append` lacks it.
+    format!(
+        "SELECT DISTINCT proname::pg_catalog.text FROM pg_catalog.pg_proc \
+         WHERE pronamespace {EQUALS} pg_catalog.to_regnamespace({})::pg_catalog.oid AND prosecdef \
+           AND proname {EQUALS} ANY ('{{{},{}}}') AND NOT proname {EQUALS} ANY ('{{{}}}') \
+           AND ('search_path=pg_catalog, pg_temp' {EQUALS} ANY (proconfig) \
+             OR oid {EQUALS} pg_catalog.to_regprocedure({})::pg_catalog.oid) \
+           AND pg_catalog.has_function_privilege('public', oid, 'EXECUTE') ORDER BY 1",
+        trigger::quote_literal(&schema.to_string()),
+        marks.function_names(),
+        topics.function_names(),
+        [marks.public_functions, topics.public_functions].concat().join(","),
+        trigger::quote_literal(&format!("{schema}.append(text, text, json, text)"))
+    )
+}
+
 fn feed_grants(schema: &Identifier, role: &str) -> String {
     let schema = schema.to_string();
     let role = quote_role(role);

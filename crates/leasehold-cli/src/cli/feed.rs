@@ -12,7 +12,7 @@ use std::time::{Duration, UNIX_EPOCH};
 pub(super) const EXIT_STATUS_HELP: &str = "\
 Exit status:
     0  done, or there was nothing to do
-    1  with list --check: a partition is stalled
+    1  with list --check: a partition is stalled, or the sequence of the topics is behind
    64  wrong usage, an unknown name, or a change that was refused; nothing was changed
    69  the database could not be reached or used; the message says if a change may have been made
    70  internal error";
@@ -57,7 +57,8 @@ pub enum FeedVerb {
 pub struct FeedList {
     /// Only this consumer. The relay `hooks` is `relay:hooks` [default: all].
     pub consumer: Option<String>,
-    /// Exit with 1 if a partition is stalled, and with 64 if there is no consumer. Pauses and parked keys do not count.
+    /// Exit with 1 if a partition is stalled, or if a move of the database has left the sequence of the topics behind, and with
+    /// 64 if there is no consumer. Pauses and parked keys do not count.
     #[arg(long)]
     pub check: bool,
     /// Print the records and gaps that were skipped instead, with when and by whom. The newest of the last 1,000 comes first.

@@ -250,7 +250,10 @@ pub enum Verb {
     ///
     /// In that database, or else in the store, it also reports consumers that are stalled, paused or five minutes behind
     /// their topic, and relays with parked keys. A database with consumers need not have the tables of entities.
-    #[command(after_help = exit::DEFAULT_HELP)]
+    ///
+    /// In both, it reports what a move of a PostgreSQL database can leave, and --migrate mends: functions that every role may
+    /// call, as after a restore without privileges, and a sequence of topics that is behind, as after logical replication.
+    #[command(after_help = DOCTOR_EXIT_HELP)]
     Doctor(Doctor),
     /// Print completions for a shell.
     Completions {
@@ -628,6 +631,15 @@ pub struct Doctor {
     #[command(flatten)]
     pub at: Database,
 }
+
+/// The "Exit status" section of `doctor --help`.
+const DOCTOR_EXIT_HELP: &str = "\
+Exit status:
+    0  done, with or without other findings
+    1  functions are open to every role, or the sequence of the topics is behind
+   64  wrong usage
+   69  the store or the database could not be reached or used
+   70  internal error";
 
 /// The section of `--help` that lists the child process's environment variables.
 const ENV_HELP: &str = "\

@@ -19,6 +19,10 @@ use leasehold::{
     topic::{Start, Topics},
 };
 
+/// What `doctor` and `feed list --check` say after a move that has copied no sequences.
+pub(crate) const SEQUENCE_IS_BEHIND: &str = "The sequence of the topics is behind their records, as after logical \
+    replication, so new records get the wrong order. Run `leasehold doctor --migrate --store URL` as the owner.";
+
 /// Why the feeds were not read or changed.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Error {
@@ -185,6 +189,11 @@ impl FeedDatabase {
         self.operations.skipped().await.map_err(Error::of_read)
     }
 
+    /// Returns whether [`SEQUENCE_IS_BEHIND`] holds, or `None` if the role cannot find that out.
+    pub(crate) async fn is_sequence_behind(&self) -> Result<Option<bool>, Error> {
+        self.operations.is_sequence_behind().await.map_err(Error::of_read)
+    }
+
     /// Makes a change. `by` names the operator.
     pub(crate) async fn change(&self, change: &FeedChange, by: &str) -> Result<Outcome, Error> {
         let result = self.operations.change(change, by).await;
@@ -197,6 +206,7 @@ trait Operations: Send + Sync {
     fn consumers(&self) -> BoxFuture<'_, Result<Vec<Consumer>, Error>>;
     fn parked<'a>(&'a self, relay: &'a Consumer, limit: usize) -> BoxFuture<'a, Result<Vec<Parked>, Error>>;
     fn skipped(&self) -> BoxFuture<'_, Result<Vec<Skipped>, Error>>;
+    fn is_sequence_behind(&self) -> BoxFuture<'_, Result<Option<bool>, Error>>;
     fn change<'a>(&'a self, change: &'a FeedChange, by: &'a str) -> BoxFuture<'a, Result<Outcome, Error>>;
 }
 
@@ -214,6 +224,10 @@ impl<D: Topics> Operations for Feeds<D> {
 
     fn skipped(&self) -> BoxFuture<'_, Result<Vec<Skipped>, Error>> {
         Box::pin(async { Ok(self.skips().await?.into_iter().map(Skipped::of).collect()) })
+    }
+
+    fn is_sequence_behind(&self) -> BoxFuture<'_, Result<Option<bool>, Error>> {
+        Box::pin(async { Ok(Self::is_sequence_behind(self).await?) })
     }
 
     fn change<'a>(&'a self, change: &'a FeedChange, by: &'a str) -> BoxFuture<'a, Result<Outcome, Error>> {

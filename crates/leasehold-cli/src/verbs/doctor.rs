@@ -13,6 +13,7 @@ mod layout;
 #[path = "doctor/no_layout.rs"]
 mod layout;
 mod measure;
+mod moves;
 mod tools;
 
 use crate::{
@@ -83,15 +84,13 @@ pub(super) async fn doctor(doctor: Doctor, common: Common) -> Result<Exit, Exit>
     }
 
     let feeds_url = choose_address(database, common.store.as_deref()).map(str::to_owned);
+    let store_url = common.store.clone();
     // All checks run, so that a failure of one does not hide the results of the others.
     let store_result = OptionFuture::from(checks_store.then(|| Box::pin(check_store(&doctor, common)))).await;
+    // A store that has failed would only make the report wait again.
+    let is_store_usable = matches!(store_result, Some(Ok(Report { exit: Exit::Done, .. })));
     let feeds_report = match &feeds_url {
-        // A store that has failed would only make the report wait again.
-        Some(url)
-            if database.is_some() || matches!(store_result, Some(Ok(Report { exit: Exit::Done, .. }))) =>
-        {
-            Box::pin(feeds::check(url)).await
-        }
+        Some(url) if database.is_some() || is_store_usable => Box::pin(feeds::check(url)).await,
         _ => None,
     };
     let needs_entities = feeds_report.is_none();
@@ -118,6 +117,24 @@ pub(super) async fn doctor(doctor: Doctor, common: Common) -> Result<Exit, Exit>
     if let Some(report) = feeds_report {
         json["feeds"] = report.json();
         text += &report.text();
+    }
+
+    let mut urls = Vec::from_iter(database);
+    if is_store_usable && store_url.as_deref() != database {
+        urls.extend(store_url.as_deref());
+    }
+    let mut schemas = Vec::new();
+    for url in urls {
+        if let Some(report) = Box::pin(moves::check(url)).await {
+            schemas.push(report.json());
+            text += &report.text();
+        }
+    }
+    if !schemas.is_empty() {
+        json["schemas"] = schemas.into();
+        if exit == Exit::Done {
+            exit = Exit::Failing;
+        }
     }
     // The text is empty if no check has produced a report. No JSON is printed then either.
     let output = if doctor.json && !text.is_empty() { format!("{json}\n") } else { text };

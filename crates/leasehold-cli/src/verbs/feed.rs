@@ -70,13 +70,31 @@ async fn list(args: &FeedList, url: &str, json: bool) -> Result<Exit, Exit> {
     }
 
     let is_stalled = consumers.iter().any(|consumer| consumer.state == "stalled");
-    let exit = if args.check && is_stalled { Exit::Failing } else { Exit::Done };
+    let is_out_of_order = args.check && check_sequence(&database, &consumers).await?;
+    let exit = if args.check && is_stalled || is_out_of_order { Exit::Failing } else { Exit::Done };
     if json {
         return Ok(say::answer(&json_lines(&consumers), exit));
     }
     let mut parts = vec![text::consumers(&consumers), text::partitions(&consumers)];
     parts.extend(text::troubles(&consumers, &text::Commands::new(url), usize::MAX));
     Ok(say::answer(&parts.join("\n"), exit))
+}
+
+/// Returns whether the sequence of these consumers' topics is behind, and says so.
+async fn check_sequence(database: &FeedDatabase, consumers: &[Consumer]) -> Result<bool, Error> {
+    if consumers.iter().all(|consumer| consumer.topic.is_none()) {
+        return Ok(false);
+    }
+    let is_behind = database.is_sequence_behind().await?;
+    match is_behind {
+        Some(true) => say::note(feeds::SEQUENCE_IS_BEHIND),
+        Some(false) => {}
+        None => say::note(
+            "the sequence of the topics was not checked: run `leasehold doctor --migrate --store URL`, and grant this \
+             role EXECUTE on the function topic_is_sequence_behind",
+        ),
+    }
+    Ok(is_behind == Some(true))
 }
 
 /// The name is not checked, because the skips of a consumer outlast it.

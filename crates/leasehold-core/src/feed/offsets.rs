@@ -122,6 +122,12 @@ pub trait Offsets: Destination {
         async { Ok(true) }
     }
 
+    /// Returns whether new records of topics would overtake older ones, because their sequence is behind. It is `None` if
+    /// the role cannot find that out. It works in a read-only session.
+    fn is_sequence_behind(&self) -> impl Future<Output = Result<Option<bool>, FencedError>> + Send {
+        async { Ok(Some(false)) }
+    }
+
     /// Returns whether a name is known to be retired in a topic. It changes nothing.
     fn is_retired(
         &self,

@@ -63,12 +63,17 @@ impl Objects {
             .replace("@public@", &self.public_functions.join(","))
             .replace("@name@", self.name)
             .replace("@revision@", &self.revision.to_string())
-            .replace("@functions@", &self.names_after(&[CREATE_FUNCTION]))
+            .replace("@functions@", &self.function_names())
             .replace("@tables@", &self.names_after(&[CREATE_TABLE, CREATE_VIEW]))
             .replace("@is start@", &is_start.to_string())
             .replace("@usable@", &format!("({})", self.usable))
             .replace("@script@", &self.script)
             .replace("@schema@", quoted_schema)
+    }
+
+    /// Returns the names of the functions, with commas between them.
+    pub(crate) fn function_names(&self) -> String {
+        self.names_after(&[CREATE_FUNCTION])
     }
 
     /// Returns the names that follow any of `phrases` in the script, with commas between them.

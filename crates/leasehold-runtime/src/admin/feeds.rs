@@ -99,6 +99,12 @@ impl<D: Topics> Feeds<D> {
         Ok(consumers)
     }
 
+    /// Returns whether new records would overtake older ones, or `None` if the role cannot find that out.
+    #[doc(hidden)]
+    pub async fn is_sequence_behind(&self) -> Result<Option<bool>, AdminError> {
+        self.database.is_sequence_behind().await.map_err(AdminError::of_read)
+    }
+
     /// Returns the last 1,000 skips of all consumers, the newest first. Those by SQL are not among them.
     ///
     /// # Errors

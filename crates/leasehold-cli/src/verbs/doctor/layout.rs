@@ -1,5 +1,5 @@
 //! The PostgreSQL part of `doctor`: creates the tables (`--migrate`), prints their SQL (`--print-sql`), and
-//! looks for old snapshots that hold back vacuum, and for topics that nobody reads.
+//! looks for old snapshots that hold back vacuum, for topics that nobody reads, and for functions that are open to all.
 //!
 //! The *layout* is the versioned set of tables in which the store keeps its leases. The same schema has
 //! tables of *marks*. These record two things: the highest fencing token that each resource has accepted, and
@@ -188,6 +188,26 @@ pub(super) async fn check_unread_topics(url: &str) -> Option<Finding> {
         rows.len()
     );
     Some(Finding { severity: Severity::Warning, code: "unread-topic", text })
+}
+
+/// Returns a finding if every role may call functions of ours that have their owner's rights. The query needs no right.
+pub(super) async fn check_public_functions(url: &str) -> Option<Finding> {
+    let config = Config::parse(url).ok()?;
+    let sql = fences::open_functions_sql(&marks_schema(&config)?);
+    let rows = Session::new(&config).ok()?.query(&Query::new(sql, &[], None), &[]).await.ok()?;
+
+    let names: Vec<&str> = rows.iter().filter_map(|row| row.try_get(0).ok()).collect();
+    if names.is_empty() {
+        return None;
+    }
+    let text = format!(
+        "Every role that may use the schema {} can call functions that have their owner's rights, as after a restore \
+         without privileges: {}. Run `leasehold doctor --migrate --store URL` as the owner, and grant each role what \
+         `--print-sql --role NAME` prints.",
+        config.schema(),
+        names.join(", ")
+    );
+    Some(Finding { severity: Severity::Danger, code: "public-functions", text })
 }
 
 /// Parses `url`. A missing or non-PostgreSQL address is a usage error.

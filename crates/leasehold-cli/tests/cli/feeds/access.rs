@@ -105,6 +105,10 @@ fn the_manuals_read_only_role_lists_and_changes_nothing() {
         assert!(code == 0 && remarks.ends_with(&format!("lists no skipped {remark}")), "{remarks}");
     }
     exits(&mut command("feed pause relay:hooks"), 69, "read-only");
+    assert_eq!(output(&mut command("feed list --check")).2, "");
+    server.sql("REVOKE ALL ON FUNCTION leasehold.topic_is_sequence_behind FROM viewer");
+    let (code, _, remarks) = output(&mut command("feed list --check"));
+    assert!(code == 0 && remarks.contains("was not checked"), "{remarks}");
 }
 
 #[test]

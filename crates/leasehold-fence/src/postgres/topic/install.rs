@@ -34,7 +34,7 @@ const ADVANCE_SEQUENCE: &str = "IF (SELECT prosecdef FROM pg_catalog.pg_proc \
     WHERE oid OPERATOR(pg_catalog.=) pg_catalog.to_regprocedure('@schema@.topic_advance_sequence()')) \
     THEN PERFORM @schema@.topic_advance_sequence(); END IF;";
 
-fn objects() -> Objects {
+pub(crate) fn objects() -> Objects {
     let files = [
         include_str!("tables.sql"),
         include_str!("records.sql"),

@@ -43,6 +43,10 @@ macro_rules! offsets_methods {
             offsets::may_call(self, "topic_lags()").await
         }
 
+        async fn is_sequence_behind(&self) -> Result<Option<bool>, FencedError> {
+            offsets::is_sequence_behind(self).await
+        }
+
         async fn is_retired(&self, name: &str, who: &str) -> Result<bool, FencedError> {
             offsets::is_retired(self, name, who).await
         }
@@ -114,6 +118,15 @@ pub(crate) async fn may_call(server: &impl Server, signature: &str) -> Result<bo
     let name = text(&format!("{}.{signature}", server.schema()));
     let select = format!("pg_catalog.has_function_privilege(pg_catalog.to_regprocedure({name}), 'EXECUTE')");
     Ok(inspect(server, select).await?.first().is_some_and(|row| row.is_true(0)))
+}
+
+pub(crate) async fn is_sequence_behind(server: &impl Server) -> Result<Option<bool>, FencedError> {
+    const CALL: &str = "topic_is_sequence_behind()";
+    if !may_call(server, CALL).await? {
+        return Ok(None);
+    }
+    let rows = inspect(server, format!("{}.{CALL}", server.schema())).await?;
+    Ok(rows.first().map(|row| row.is_true(0)))
 }
 
 /// Only functions may read the retired names, so this revives the name, and rolls that back.
