@@ -3,6 +3,7 @@
 mod access;
 mod incidents;
 mod managing;
+mod restores;
 pub mod stage;
 
 /// Makes a module with two tests of the function of that name, one for each database.

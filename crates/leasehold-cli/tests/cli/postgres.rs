@@ -77,7 +77,10 @@ fn any_number_of_hosts_may_lay_out_a_database_at_once(url: &str) {
 
 /// What an administrator runs by hand does as much as `--migrate`, and a role needs no more than what is printed for it.
 fn the_printed_statements_lay_out_a_database_for_a_role_that_may_nothing_else(server: &PostgresServer) {
-    let text = succeeds(&mut on(&server.url(), &["doctor", "--print-sql", "--role", "app"]));
+    let text = succeeds(&mut on(
+        &server.url(),
+        &["doctor", "--print-sql", "--role", "app", "--database", &server.url()],
+    ));
     server.sql("CREATE ROLE app LOGIN");
     server.sql(&format!("BEGIN; {text}; COMMIT"));
     // Repeated, it grants the rights again.

@@ -137,3 +137,68 @@ fn the_url_chooses_the_schema_and_the_primary() {
     let both = url(format!("{},{}", standby.addr(), server.addr()));
     has(&succeeds(&mut on(&both, &["feed", "pause", "totals"])), &["paused totals"]);
 }
+
+#[test]
+#[ignore = "needs PostgreSQL"]
+fn offsets_that_row_security_hides_are_an_error() {
+    let server = migrated(Postgres::new());
+    let owner = server.url();
+    server.sql("CREATE ROLE app LOGIN");
+    server.sql(&succeeds(&mut on(&owner, &["doctor", "--print-sql", "--role=app", "--database", &owner])));
+    server.sql(
+        "SELECT leasehold.subscribe('orders', 'totals', 1, 0); DROP SCHEMA leasehold_entity CASCADE;
+         UPDATE leasehold.progress SET cause = 'record', error = 'bad';
+         ALTER TABLE leasehold.progress ENABLE ROW LEVEL SECURITY;
+         ALTER TABLE leasehold.progress_skip ENABLE ROW LEVEL SECURITY",
+    );
+    let url = patient(&format!("postgres://app@{}/postgres", server.addr()));
+    let command = |line: &str| on(&url, &Vec::from_iter(line.split(' ')));
+    for line in ["feed list", "feed list --check", "feed list --skipped", "feed pause totals"] {
+        exits(&mut command(line), 69, "row security");
+    }
+    exits(&mut command("status"), 0, "row security");
+    has(&succeeds(&mut command("doctor --for=1ms")), &["danger row-security: Feeds were not checked"]);
+    let (code, out, remarks) = output(leasehold().args(["doctor", "--database", &url]));
+    assert!(code == 69 && out.contains("row security") && !remarks.contains("no consumer"), "{out}{remarks}");
+
+    let error = exits(&mut command("feed list"), 69, "CREATE POLICY");
+    server.sql(&error[error.find("CREATE POLICY").unwrap()..]);
+    assert_eq!(output(&mut command("feed list --check")).0, 1);
+}
+
+#[test]
+#[ignore = "needs PostgreSQL"]
+fn only_the_role_of_a_database_gets_offsets_and_topics() {
+    let server = block_on(Postgres::new().start()).unwrap();
+    let owner = server.url();
+    let grant = |command: &mut std::process::Command| server.sql(&succeeds(command));
+    let of_database =
+        || grant(leasehold().args(["doctor", "--print-sql", "--role=app", "--database", &owner]));
+    server.sql("CREATE ROLE app LOGIN; CREATE ROLE cron LOGIN");
+    // The leases of these entities are elsewhere.
+    of_database();
+    assert_eq!(server.sql("SELECT to_regnamespace('leasehold') IS NULL"), "t");
+
+    grant(&mut on(&owner, &["doctor", "--print-sql", "--role=cron"]));
+    of_database();
+    let try_as = |role: &str, sql: &str| server.try_sql(&format!("SET ROLE {role}; {sql}"));
+    for sql in [
+        "SELECT leasehold.append('mail', 'ann', '1')",
+        "SELECT leasehold.subscribe_relay('mail', 'mailer', 0)",
+        "SELECT leasehold.topic_read('mail', 0, 1, 0, NULL, 1)",
+        "UPDATE leasehold.progress SET position = '1'",
+        "SELECT leasehold.relay_discard('mail', 'mailer')",
+    ] {
+        assert!(try_as("cron", sql).is_err_and(|error| error.contains("permission denied")), "{sql}");
+        try_as("app", sql).unwrap();
+    }
+    for role in ["cron", "app"] {
+        try_as(role, "SELECT leasehold.fenced('db'::text, 'job', 1), count(*) FROM leasehold.slot_mark")
+            .unwrap();
+    }
+    let cron = patient(&format!("postgres://cron@{}/postgres", server.addr()));
+    for line in ["run job -- true", "status", "doctor --for=1ms", "doctor --migrate"] {
+        let (code, out, remarks) = output(&mut on(&cron, &Vec::from_iter(line.split(' '))));
+        assert!(code == 0 && !remarks.contains("denied"), "{line}: {out}{remarks}");
+    }
+}

@@ -121,6 +121,16 @@ fn a_gap_is_skipped_and_no_rewind_passes_it_in_silence(stage: &mut Stage<impl To
     exits(&mut stage.command("feed skip ledger 5"), 64, "is stalled at 4");
     let skip = command_in(&list, "Skip the gap");
     assert!(stage.ok("doctor --for=1ms").contains(&format!("Skip the gap: {skip}\n")));
+
+    // A stream would accept each further trim until the pause ends.
+    stage.ok("feed pause ledger");
+    for line in ["feed skip ledger 4", "feed skip ledger 4 --dry-run"] {
+        exits(&mut stage.command(line), 64, "`leasehold feed resume`");
+    }
+    let list = stage.ok("feed list");
+    assert!(list.contains("End the pause before") && !list.contains("Skip the gap:"), "{list}");
+    stage.paste(command_in(&list, "End the pause"));
+    stage.wait_for("(gap)");
     stage.paste(skip);
     stage.wait_until_applied("1 2 5 6");
 
@@ -156,6 +166,26 @@ fn a_redis_stream_is_rewound_to_a_time_and_stalls_before_a_trim() {
     stage.paste("leasehold feed rewind ledger --to '2025-01-01 00:01 UTC'");
     stage.wait_until_applied("b c c");
 
+    let position = stage.consumer("ledger")["partitions"][0]["position"].clone();
+    let ahead = format!("{}-0", jiff::Timestamp::now().as_millisecond() + 3_600_000);
+    for (offset, cause) in [
+        (&*ahead, "in the future"),
+        ("1735689600000000-0", "in the future"),
+        ("99999999999999999999-0", "no offset of payments"),
+        ("yesterday", "no offset of payments"),
+        ("$", "no offset of payments"),
+        ("2025-01-01T00:01Z", "no offset of payments"),
+        ("1735689600-0", "no offset of payments"),
+    ] {
+        for option in ["", "--dry-run"] {
+            exits(&mut stage.command(&format!("feed rewind ledger --after {offset} {option}")), 64, cause);
+        }
+    }
+    assert_eq!(stage.consumer("ledger")["partitions"][0]["position"], position);
+    for offset in ["0", "0-0#0", "1735689660000", "1735689660000-0", "1735689660000-0#2"] {
+        has(&stage.ok(&format!("feed rewind ledger --after {offset} --dry-run")), &[&format!("-> {offset}")]);
+    }
+
     redis.cli(&["XTRIM", "payments", "MAXLEN", "1"]);
     stage.ok("feed rewind ledger --to beginning");
     stage.wait_for("(gap)");
@@ -164,7 +194,7 @@ fn a_redis_stream_is_rewound_to_a_time_and_stalls_before_a_trim() {
 }
 
 fn a_dead_receiver_is_retried_and_skipped(stage: &mut Stage<impl Topics<Transaction: Execute>>) {
-    const ODD_KEY: &str = "--it's\u{1b}[2J\n$(false)";
+    const ODD_KEY: &str = "--it's\u{1b}[2J\n$(false)\n";
     let secret_key = format!("https://app:{PASSWORD}@example.com");
     let dead = vec![ODD_KEY.to_owned(), secret_key.clone()];
     let receivers = Arc::new(Mutex::new(Receivers { dead, received: Vec::new() }));
@@ -196,19 +226,32 @@ fn a_dead_receiver_is_retried_and_skipped(stage: &mut Stage<impl Topics<Transact
     exits(&mut stage.command("feed retry hooks --all"), 64, "relay:");
     has(&stage.paste("leasehold feed retry relay:hooks --key nobody"), &["no such key is parked"]);
 
-    let skip = command_in(&list, "Skip its record");
+    // Both keys have their commands, and the order of the keys is that of their failures.
+    let paragraph_of = |list: &str, key: &str| {
+        let mut keys = list.split("\n\n").filter(|paragraph| paragraph.contains("has parked the key"));
+        keys.find(|paragraph| paragraph.lines().next().unwrap().contains(key)).unwrap_or_default().to_owned()
+    };
+    let of_secret_key = paragraph_of(&list, "example.com");
+    let skip_secret = command_in(&of_secret_key, "Skip its record");
+    has(&stage.paste(&format!("{skip_secret} --dry-run")), &["would skip"]);
+    let retry_secret = command_in(&of_secret_key, "Retry it now");
+    assert_eq!(stage.paste(&format!("{retry_secret} --dry-run")), "would retry 1 parked key\n");
+
+    let of_odd_key = paragraph_of(&list, "false");
+    let skip = command_in(&of_odd_key, "Skip its record");
     has(&stage.paste(&format!("{skip} --dry-run")), &["would skip"]);
     has(&stage.paste(skip), &["skipped"]);
     let list = blocking_poll("the next record is parked", || {
-        Some(stage.ok("feed list")).filter(|list| list.contains("Skip its record") && !list.contains(skip))
+        Some(stage.ok("feed list")).filter(|list| list.contains("has 2 parked keys") && !list.contains(skip))
     });
     has(&stage.paste(skip), &["skipped before"]);
 
     receivers.lock().unwrap().dead.clear();
     assert_eq!(stage.ok("feed retry relay:hooks --all --dry-run"), "would retry 2 parked keys\n");
-    assert_eq!(stage.paste(command_in(&list, "Retry it now")), "retried 1 parked key\n");
+    assert_eq!(stage.paste(command_in(&of_odd_key, "Retry it now")), "retried 1 parked key\n");
     wait_for_calls("d b");
-    stage.paste(command_in(&list, "Retry all keys now"));
+    has(&stage.paste(&format!("{} --dry-run", command_in(&list, "Retry all keys now"))), &["would retry"]);
+    assert_eq!(stage.paste(retry_secret), "retried 1 parked key\n");
     wait_for_calls("d b c");
     stage.wait_for("relay:hooks  orders  ok");
     has(&stage.ok("feed list --skipped"), &["relay:hooks topic:orders:0/1 call -"]);

@@ -2,7 +2,7 @@
 
 use super::{
     on_both_databases,
-    stage::{Execute, PASSWORD, Stage, has},
+    stage::{Execute, PASSWORD, Stage, has, on_postgres, on_sqlite},
 };
 use crate::launch::{eventually, exits, json_lines};
 use leasehold::topic::Topics;
@@ -12,6 +12,9 @@ on_both_databases![
     mistakes_and_dry_runs_change_nothing,
     the_workers_of_a_former_count_or_name_are_no_stalls,
     a_position_that_is_nonsense_is_shown_and_replaced,
+    a_subscription_without_offsets_is_listed,
+    a_retired_name_is_subscribed_only_after_it_is_revived,
+    a_relay_that_is_behind_is_unsubscribed_only_with_discard,
 ];
 
 /// All that is stored about the consumers, without the ages.
@@ -62,7 +65,7 @@ fn mistakes_and_dry_runs_change_nothing(stage: &mut Stage<impl Topics<Transactio
         ("unsubscribe total", "no consumer total"),
         ("trim order --older-than 7d", "check its name"),
         ("trim orders --older-than 6m", "months"),
-        ("trim orders --older-than 7", "unit is missing"),
+        ("trim orders --older-than 30", "did you mean 30d?"),
         ("retry relay:hooks", "--all"),
     ] {
         assert!(!exits(&mut stage.command(&format!("feed {line}")), 64, cause).contains(PASSWORD), "{line}");
@@ -130,4 +133,89 @@ fn a_position_that_is_nonsense_is_shown_and_replaced(stage: &mut Stage<impl Topi
     stage.ok("feed rewind totals --after 1");
     stage.wait_until_applied("b");
     assert_eq!(stage.check(), 0);
+}
+
+fn a_subscription_without_offsets_is_listed(stage: &mut Stage<impl Topics<Transaction: Execute>>) {
+    stage.ok("feed subscribe orders totals --start first");
+    stage.execute("DELETE FROM leasehold.progress");
+    has(&stage.ok("feed list"), &["totals topic:orders:0/1 ok none"]);
+    has(&stage.ok("feed rewind totals --after 0"), &["offset none -> 0"]);
+}
+
+fn a_retired_name_is_subscribed_only_after_it_is_revived(
+    stage: &mut Stage<impl Topics<Transaction: Execute>>,
+) {
+    stage.ok("feed subscribe orders totals --start first");
+    stage.ok("feed subscribe orders relay:hooks --start first");
+    has(&stage.paste("leasehold feed rename totals sums"), &["cannot subscribe again"]);
+    has(&stage.paste("leasehold feed unsubscribe relay:hooks"), &["`leasehold feed revive`"]);
+    for name in ["totals", "relay:hooks"] {
+        let subscribe = format!("feed subscribe orders {name} --start first");
+        let revive = format!("leasehold feed revive {name} --topic orders");
+        has(&stage.paste(&format!("{revive} --dry-run")), &[&format!("would revive {name} in orders")]);
+        for option in ["", "--dry-run"] {
+            exits(&mut stage.command(&format!("{subscribe} {option}")), 64, &revive);
+        }
+        has(&stage.paste(&revive), &[&format!("revived {name} in orders")]);
+        has(&stage.paste(&revive), &["nothing to do"]);
+        has(&stage.ok(&subscribe), &["offset none -> 0"]);
+    }
+    has(&stage.paste("leasehold feed revive sums --topic orders"), &["nothing to do"]);
+    has(&stage.ok("feed list"), &["sums orders ok"]);
+}
+
+fn a_relay_that_is_behind_is_unsubscribed_only_with_discard(
+    stage: &mut Stage<impl Topics<Transaction: Execute>>,
+) {
+    let assert_refused = || {
+        for line in ["feed unsubscribe relay:hooks --dry-run", "feed unsubscribe relay:hooks"] {
+            exits(&mut stage.command(line), 64, "--discard");
+        }
+    };
+    stage.ok("feed subscribe orders relay:hooks --start first");
+    stage.send("ann", &["a", "b"]);
+    assert_refused();
+    // On PostgreSQL, this gives the records their numbers.
+    stage.ok("feed subscribe orders relay:late --start next");
+    assert_refused();
+    stage.ok("feed pause relay:hooks");
+    assert_refused();
+    has(&stage.ok("feed unsubscribe relay:hooks --discard --dry-run"), &["would unsubscribe"]);
+    has(&stage.ok("feed unsubscribe relay:hooks --discard"), &["unsubscribed relay:hooks"]);
+    has(&stage.ok("feed unsubscribe relay:late --dry-run"), &["would unsubscribe"]);
+    has(&stage.ok("feed unsubscribe relay:late"), &["unsubscribed relay:late"]);
+}
+
+/// With seconds, these would delete or drop nearly all.
+#[test]
+fn the_hint_for_an_age_without_a_unit_is_days() {
+    let stage = on_sqlite();
+    for line in [
+        "prune --unused-for",
+        "entity keep-history account",
+        "entity retry account --older-than",
+        "cron job --catch-up-window",
+    ] {
+        exits(&mut stage.command(&format!("{line} 30")), 64, "did you mean 30d?");
+        exits(&mut stage.command(&format!("{line} 1.5")), 64, "as in 12h, 30d");
+    }
+    exits(&mut stage.command("cron job --at-most-for 30"), 64, "write 30ms, 30s, 30m, 30h or 30d");
+}
+
+#[test]
+#[ignore = "needs PostgreSQL"]
+fn offsets_are_reassigned_while_their_former_schema_exists() {
+    let mut stage = on_postgres();
+    stage.ok("feed subscribe orders totals --start first");
+    stage.execute("CREATE SCHEMA v1; UPDATE leasehold.progress SET batch_id = ' schema=v1'");
+    stage.send("ann", &["a"]);
+    stage.run_subscription("totals");
+    has(&stage.wait_for("(shared)"), &["`leasehold feed reassign`"]);
+    has(&stage.paste("leasehold feed resume totals"), &["it is not paused"]);
+    has(&stage.ok("feed reassign totals public --dry-run"), &["would reassign totals"]);
+    assert_eq!((stage.check(), stage.applied()), (1, String::new()), "I36");
+
+    has(&stage.ok("feed reassign totals public"), &["reassigned totals in topic:orders:0/1"]);
+    stage.wait_until_applied("a");
+    has(&stage.paste("leasehold feed reassign totals public"), &["nothing to do"]);
 }

@@ -200,17 +200,17 @@ impl<D> Stage<D> {
         out
     }
 
-    /// Runs a command as it was printed, and returns its output and its remarks.
+    /// Runs a command as it was printed, in the plainest shell, and returns its output and its remarks.
     #[track_caller]
     pub fn paste(&self, line: &str) -> String {
-        let mut bash = program("bash");
-        bash.args([
+        let mut shell = program("sh");
+        shell.args([
             "-c",
             &format!("leasehold() {{ \"$0\" \"$@\"; }}; {line}"),
             env!("CARGO_BIN_EXE_leasehold"),
         ]);
-        with_env_of(&mut bash, &self.command(""));
-        let (code, out, remarks) = output(&mut bash);
+        with_env_of(&mut shell, &self.command(""));
+        let (code, out, remarks) = output(&mut shell);
         assert_eq!(code, 0, "{line}: {out}{remarks}");
         out + &remarks
     }

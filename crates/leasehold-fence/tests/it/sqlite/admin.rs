@@ -11,6 +11,7 @@ use leasehold::{
 use leasehold_core::{SystemWallClock, WallClock};
 use leasehold_fence::sqlite::{Database, Transaction};
 use leasehold_testkit::steps::{PATIENCE, TTL, eventually, poll};
+use rusqlite::hooks::{AuthAction, AuthContext, Authorization, TransactionOperation};
 use std::{
     sync::{Arc, Mutex},
     time::Duration,
@@ -70,6 +71,37 @@ async fn a_projection_is_rebuilt_and_a_paused_offset_holds_a_trim() {
     assert_eq!(feeds.trim("orders", Duration::ZERO).await.unwrap(), 3, "I38");
     assert_eq!(copy.rewind(Rewind::Beginning).await.unwrap_err().kind(), AdminErrorKind::Refused);
     assert_eq!(feeds.list().await.unwrap()[0].lag.as_ref().unwrap().records, 1);
+}
+
+#[tokio::test]
+async fn a_rewind_is_refused_after_a_trim_before_any_of_its_transactions() {
+    for transactions_before_trim in 0.. {
+        let app = App::new().await;
+        for value in 1..=3 {
+            app.orders.send("ann", &value).await.unwrap();
+        }
+        app.orders.subscribe("copy", 1, Start::Next).await.unwrap();
+        let trimmer = app.connect();
+        let mut transactions = 0;
+        let trim = move |context: AuthContext<'_>| {
+            if let AuthAction::Transaction { operation: TransactionOperation::Begin } = context.action {
+                if transactions == transactions_before_trim {
+                    trimmer.execute("DELETE FROM leasehold_record WHERE number < 3", []).unwrap();
+                }
+                transactions += 1;
+            }
+            Authorization::Allow
+        };
+        let mut connection = app.connect();
+        connection.authorizer(Some(trim)).unwrap();
+
+        let result = Feeds::new(Database::new(connection)).consumer("copy").rewind(Rewind::Beginning).await;
+        if app.ask("SELECT CAST(count(*) AS text) FROM leasehold_record") == "3" {
+            assert!(result.is_ok() && transactions_before_trim > 0, "{result:?}");
+            break;
+        }
+        assert_eq!(result.expect_err("I38").kind(), AdminErrorKind::Refused);
+    }
 }
 
 /// The numbers from 3 to 6, because the first two were trimmed.

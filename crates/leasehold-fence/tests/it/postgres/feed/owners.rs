@@ -35,6 +35,7 @@ async fn an_offset_has_one_environment(adapter: Adapter) {
     run_cases!(
         a_second_environment_stalls(stage().await, server.addr()),
         a_quiet_row_of_an_earlier_release_is_taken_over(stage().await),
+        the_row_of_a_schema_that_was_dropped_is_taken_over(stage().await),
         a_second_environment_stalls(stage().await, pooler.addr()),
     );
 }
@@ -161,6 +162,22 @@ async fn a_quiet_row_of_an_earlier_release_is_taken_over(stage: Stage<'_>) {
     let _staging = stage.spawn_under("staging", &other, 0).await;
     until_refused(&stage).await;
     assert_eq!(stage.server.sql(STAGED), "0", "I36");
+}
+
+/// Tools such as pgroll give each release a schema with views of the same tables, and drop that of the last one.
+async fn the_row_of_a_schema_that_was_dropped_is_taken_over(stage: Stage<'_>) {
+    add_numbered(&stage.streams, 5);
+    stage.server.sql(
+        "CREATE SCHEMA \"Release 1\"; INSERT INTO leasehold.progress (consumer, source, position, batch_id)
+         VALUES ('ledger', 'events:0', '3-0#3', ' schema=Release 1')",
+    );
+    let _running = stage.spawn(&stage.worker(), 0).await;
+    stage.server.until("SELECT cause FROM leasehold.progress", "shared").await;
+    assert_eq!(stage.server.sql(ENTRIES), "0", "I36");
+
+    stage.server.sql("DROP SCHEMA \"Release 1\"");
+    stage.server.until(ENTRIES, "2").await;
+    stage.server.until("SELECT cause, batch_id LIKE '% schema=public' FROM leasehold.progress", "|t").await;
 }
 
 /// Both paths begin with `pg_catalog`. The name of the temporary schema differs in each session.

@@ -63,6 +63,7 @@ async fn each_change_is_exact(adapter: Adapter) {
         operated!(a_pause_takes_the_offset_of_an_open_batch_and_outlasts_all_else, stage(), "app", addr),
         operated!(a_pause_that_waits_for_a_split_is_refused, stage(), "app", addr),
         operated!(a_rewind_passes_no_record_unless_it_is_told_to, stage(), "app", addr),
+        operated!(a_rewind_waits_for_a_trim_and_is_then_refused, stage(), "app", addr),
         operated!(a_dry_run_says_what_the_change_does, stage(), "app", addr),
         operated!(a_wait_covers_records_without_a_number, stage(), "app", addr),
         operated!(a_read_only_role_lists, stage(), "reader", addr),
@@ -249,6 +250,43 @@ async fn a_rewind_passes_no_record_unless_it_is_told_to(stage: &Stage<'_>, feeds
     let _running = stage.replica().start("copy").await;
     stage.assert_applied("copy").await;
     assert_eq!(stage.server.sql(APPLIED), "14");
+}
+
+async fn a_rewind_waits_for_a_trim_and_is_then_refused(stage: &Stage<'_>, feeds: Feeds<impl Topics>) {
+    consume_by_hand(stage, 2);
+    let copy = feeds.consumer("copy");
+    copy.pause().await.unwrap();
+    let rows = stage.server.sql(ROWS);
+    let first = copy.clone().source("topic:orders:0/2");
+    let mut trim = stage.server.session();
+    for (consumer, to) in
+        [(&copy, Rewind::Beginning), (&first, Rewind::After("3".to_owned())), (&copy, Rewind::Oldest)]
+    {
+        assert_eq!(trim.sql("BEGIN; SELECT leasehold.trim('orders', '0', 2)").await, "2");
+        let commit = async {
+            stage.server.until(WAITING, "1").await;
+            trim.sql("COMMIT").await;
+        };
+        let rewind = async {
+            let error = consumer.rewind(to).await.expect_err("I38");
+            assert!(
+                error.kind() == AdminErrorKind::Refused && error.to_string().contains("trimmed"),
+                "{error}"
+            );
+        };
+        tokio::join!(rewind, commit);
+        assert_eq!(stage.server.sql(ROWS), rows);
+    }
+
+    // This trim cannot see the offsets of the rewind.
+    trim.sql("BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT 1").await;
+    copy.rewind(Rewind::Oldest).await.unwrap();
+    let ignore_conflict = "EXCEPTION WHEN serialization_failure THEN NULL";
+    trim.sql(&format!(
+        "DO $$ BEGIN PERFORM leasehold.trim('orders', '0'); {ignore_conflict}; END $$; COMMIT"
+    ))
+    .await;
+    assert_eq!(stage.server.sql("SELECT min(number) FROM leasehold.topic_record"), "7", "I38");
 }
 
 async fn a_dry_run_says_what_the_change_does(stage: &Stage<'_>, feeds: Feeds<impl Topics>) {
