@@ -77,19 +77,7 @@ pub fn may_hide_rows(table: &str) -> String {
 }
 
 fn may_hide_rows_from(access: Access, table: &str) -> String {
-    // Patterns of `polcmd`: the policies that apply, and those that are needed. `r` is SELECT, `w` UPDATE,
-    // `d` DELETE, and `*` all commands.
-    let (applies, needed) = match access {
-        Access::Read => ("[*r]", "[*r]"),
-        Access::ReadWrite => (".", "[*]|d.*r.*w"),
-    };
-    format!(
-        "pg_catalog.row_security_active({table}) AND (SELECT pg_catalog.bool_and(p.polpermissive) \
-           AND pg_catalog.string_agg(p.polcmd::pg_catalog.text, '' ORDER BY p.polcmd) \
-             FILTER (WHERE pg_catalog.pg_get_expr(p.polqual, p.polrelid) {EQ} 'true') OPERATOR(pg_catalog.~) '{needed}' \
-         FROM pg_catalog.pg_policy p WHERE p.polrelid {EQ} {table} AND p.polcmd::pg_catalog.text OPERATOR(pg_catalog.~) '{applies}' \
-           AND EXISTS (SELECT FROM pg_catalog.unnest(p.polroles) r WHERE r {EQ} '0' OR pg_catalog.pg_has_role(r, 'USAGE'))) IS NOT TRUE"
-    )
+    leasehold_fence::postgres::may_hide_rows(table, matches!(access, Access::Read))
 }
 
 /// Returns a clause to end a query of `table`. The query then fails with [`HIDDEN`](crate::error::HIDDEN) if

@@ -67,7 +67,7 @@ pub(super) async fn convert(client: &Client, schema: &Schema) -> Result<(), Faul
             "guard" => {
                 sql += &format!("GRANT EXECUTE ON FUNCTION {quoted}.guard, {quoted}.guard_table {to_role}");
             }
-            "fenced" => sql += &fences::grants_sql(&schema_identifier, &role),
+            "fenced" => sql += &fences::mark_grants_sql(&schema_identifier, &role),
             _ => {}
         }
     }
