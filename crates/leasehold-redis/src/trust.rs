@@ -12,7 +12,7 @@
 //! An empty server looks like a new one, so a run counts as the first unless one of these shows another:
 //!
 //! * It has loaded a log, or keys from a snapshot. Redis does not tell whether that was a clean shutdown's.
-//! * The key `server`, which `driver/restarts.rs` writes, names another run, or has changed.
+//! * The key `server`, which `driver/restarts.rs` writes, has changed, or names another run than the first that was met.
 //! * It has started since this store was opened, in the place of a server that the store knew.
 //!
 //! The evidence is that the key `server` has not changed, and one of these:
@@ -143,13 +143,13 @@ impl State {
     /// Whether a new run may lack writes that an earlier one has confirmed. The module's header has the rule.
     fn may_have_lost(&self, run: &Run, recorded: &Recorded, open_for: Duration) -> bool {
         let predecessor = self.runs.iter().map(|known| &known.run).rfind(|known| known.port == run.port);
+        // Behind a proxy, a further run may be another shard, so only the first is compared with the key.
         let has_replaced = if self.runs.is_empty() {
-            run.max_age < open_for
+            run.max_age < open_for || recorded.names_another_run(&run.id)
         } else {
             predecessor.is_some() && run.start.age(BootClock.now()) <= open_for
         };
-        let has_restarted =
-            has_replaced || run.has_loaded_keys || run.has_loaded_log || recorded.names_another_run(&run.id);
+        let has_restarted = has_replaced || run.has_loaded_keys || run.has_loaded_log;
 
         let has_key_changed = matches!(self.recorded, Recorded::Run(_))
             && *recorded != Recorded::Unknown
