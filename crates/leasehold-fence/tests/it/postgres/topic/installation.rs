@@ -27,7 +27,7 @@ async fn each_role_needs_only_its_documented_rights(adapter: Adapter) {
     );
 }
 
-async fn install(stage: &Stage<'_>, role: &str) {
+pub(super) async fn install(stage: &Stage<'_>, role: &str) {
     let address = url(role, stage.server.addr());
     match stage.adapter {
         Adapter::Tokio => {
