@@ -64,7 +64,7 @@ pub fn to_sent_as_same_type<T: Serialize + DeserializeOwned>(value: &T) -> Resul
     Ok(json)
 }
 
-/// Like [`inspect`], but spares the visit of a value whose `json` has no `null`.
+/// Like `inspect`, but spares the visit of a value whose `json` has no `null`.
 pub fn inspect_nulls<T: Serialize + ?Sized>(value: &T, json: &[u8]) -> Inspection {
     if memchr::memmem::find(json, b"null").is_some() { inspect(value) } else { Inspection::default() }
 }
