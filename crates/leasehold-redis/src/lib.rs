@@ -51,12 +51,12 @@
 //!
 //! A server that has restarted is spared the wait in two cases:
 //!
-//! * It has completed a sync with a primary.
-//! * It has loaded an append-only file that it has not yet rewritten, and `CONFIG GET` shows `appendfsync always`.
-//!   A process that knew the server before the restart must have seen that setting then, too.
+//! * It has completed a sync with a primary. After a promotion, a sync that broke half-way can look complete.
+//! * It was no replica, has loaded an append-only file that it has not yet rewritten, and `CONFIG GET` shows
+//!   `appendfsync always`. A process that knew it before the restart must have seen that setting then, too.
 //!
 //! A process waits even then if the key `server` has changed since it last looked, or if it is still waiting
-//! after an earlier restart.
+//! after an earlier restart. The wait still counts from the server's start.
 //!
 //! A new process knows only what the server shows, so it does not wait in these cases:
 //!

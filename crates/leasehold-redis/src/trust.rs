@@ -18,7 +18,7 @@
 //! The evidence is that the key `server` has not changed, and one of these:
 //!
 //! * The run has completed a sync with a primary.
-//! * It has loaded a log, and both it and the run before are known to sync each write.
+//! * It has loaded a log as a primary, and both it and the run before are known to sync each write.
 //!
 //! Neither brings back what an earlier run has lost, so a run that is learnt later takes over that run's wait.
 //!
@@ -155,8 +155,10 @@ impl State {
             && *recorded != Recorded::Unknown
             && *recorded != self.recorded;
         let syncs_each_write = |run: &Run| run.durability == Durability::PowerLoss;
-        let has_whole_log =
-            run.has_loaded_log && syncs_each_write(run) && predecessor.is_none_or(syncs_each_write);
+        let has_whole_log = run.has_loaded_log
+            && !run.has_been_replica
+            && syncs_each_write(run)
+            && predecessor.is_none_or(syncs_each_write);
         let has_all_writes = run.has_synced_with_primary || has_whole_log;
         has_key_changed || (has_restarted && !has_all_writes)
     }

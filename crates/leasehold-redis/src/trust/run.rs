@@ -5,6 +5,8 @@ use std::{collections::HashMap, time::Duration};
 
 /// How many characters of a run's id are in its tag.
 const TAG_ID_LEN: usize = 8;
+/// A primary sends a byte each second while it prepares a sync. The smallest whole sync has about 200.
+const MAX_KEEPALIVE_BYTES: u64 = 100;
 const SECOND: Duration = Duration::from_secs(1);
 
 /// The life of one server process.
@@ -24,6 +26,8 @@ pub(crate) struct Run {
     pub(crate) has_log: bool,
     /// Whether it has found a log at its start. The first rewrite of the log erases that evidence.
     pub(super) has_loaded_log: bool,
+    /// Whether it is or was a replica, whose own log may lack the last writes of its primary.
+    pub(super) has_been_replica: bool,
     /// Whether its data came from a primary, and not from its own disk.
     pub(super) has_synced_with_primary: bool,
     /// What its settings promise. `INFO` does not show them, so this is the weakest until they are read.
@@ -59,8 +63,9 @@ impl Run {
         let has_been_replica = text("role") == Some("slave") || number("second_repl_offset").is_some();
         // A replica gets its backlog when its first sync is complete. Since Redis 7, a primary that loads a
         // snapshot gets a backlog and a second offset too, but counts no bytes. Redis 6.2 has no such count.
-        let has_received_data =
-            text("repl_backlog_active") == Some("1") && number("total_net_repl_input_bytes") != Some(0);
+        let has_received_data = text("repl_backlog_active") == Some("1")
+            && text("master_link_status") != Some("down")
+            && number("total_net_repl_input_bytes").is_none_or(|bytes| bytes > MAX_KEEPALIVE_BYTES);
         // A log that the server has created at its start counts as empty until it is rewritten.
         let has_loaded_log = number("aof_base_size").is_some_and(|size| size > 0)
             && text("aof_last_rewrite_time_sec") == Some("-1");
@@ -75,6 +80,7 @@ impl Run {
             has_loaded_keys: number("rdb_last_load_keys_loaded").is_some_and(|count| count > 0),
             has_log: text("aof_enabled") == Some("1"),
             has_loaded_log,
+            has_been_replica,
             has_synced_with_primary: has_been_replica && has_received_data,
             durability: Durability::Server,
         })

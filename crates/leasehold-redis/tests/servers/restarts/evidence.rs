@@ -72,7 +72,16 @@ async fn a_second_restart_does_not_hide_a_lost_disk() {
 }
 
 async fn a_replica_of_nothing_that_is_promoted_waits(flavour: Flavour) {
-    let mut server = Redis::new().flavour(flavour).start().await.unwrap();
+    assert_promotion_waits(Redis::new().flavour(flavour).start().await.unwrap()).await;
+}
+
+/// Its own log lacks what its primary has granted while it was down.
+#[tokio::test]
+async fn a_synced_log_spares_no_wait_for_a_replica() {
+    assert_promotion_waits(Redis::new().appendonly("always").start().await.unwrap()).await;
+}
+
+async fn assert_promotion_waits(mut server: RedisServer) {
     let (early, late) = (waiter(&server).await, open(&server.url()).await);
     let silent = TcpListener::bind("127.0.0.1:0").unwrap();
     let config = server.dir().join("redis.conf");
