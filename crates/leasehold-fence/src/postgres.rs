@@ -111,7 +111,7 @@ pub use column::FenceColumn;
 pub use database::Database;
 pub use install::install_marks;
 #[doc(hidden)]
-pub use install::install_sql;
+pub use install::{install_sql, upgrade_sql};
 pub use marks::{Marks, accept, retire, write};
 pub use once::{OnceError, SlotTransaction, exactly_once};
 pub use opened::{Opened, Transaction};
@@ -138,7 +138,9 @@ pub(crate) const SCHEMA: &str = "\"leasehold\"";
 #[must_use]
 pub fn marks_sql(schema: &Identifier) -> String {
     let schema = schema.to_string();
-    install::marks().migration_sql(&schema) + &topic::install::install_if_allowed(&schema)
+    install::marks().migration_sql(&schema)
+        + &topic::install::install_if_allowed(&schema)
+        + &topic::install::advance_sequence(&schema)
 }
 
 /// Returns the statements that allow a role to write with fence checks, to mark slots, to keep the

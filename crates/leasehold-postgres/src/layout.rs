@@ -14,7 +14,7 @@ use crate::{
     statements::{Access, Effect, Statement, Statements, unless_hidden},
 };
 use leasehold_core::{StoreError, StoreErrorKind, Verb, driver::DriverError, format::not_migrated};
-use leasehold_fence::postgres::{Identifier, install_sql, marks_sql};
+use leasehold_fence::postgres::{Identifier, marks_sql, upgrade_sql};
 use leasehold_postgres_locks::work::FLUSH;
 use std::{cmp::Ordering, sync::Arc, time::Duration};
 use tokio_postgres::{error::SqlState, types::Type};
@@ -152,7 +152,7 @@ pub async fn migrate(config: &Config) -> Result<(), StoreError> {
 async fn install_marks(mut config: Config) -> Result<(), DriverError> {
     config.limits.response_timeout = config.limits.response_timeout.max(Some(INSTALL_TIMEOUT));
     let connection = Arc::new(Server::new(&config)?).connect().await?;
-    Ok(connection.execute(&install_sql(&identifier(config.schema())?)).await?)
+    Ok(connection.execute(&upgrade_sql(&identifier(config.schema())?)).await?)
 }
 
 /// Creates the schema, or migrates it to the current layout. If it is up to date, only advances a [lagging

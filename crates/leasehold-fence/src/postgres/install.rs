@@ -40,6 +40,13 @@ pub fn install_sql(schema: &Identifier) -> String {
     format!("{isolation}{LOCK}, {FLUSH};\n{}", missing_objects_sql(&schema.to_string()))
 }
 
+/// Is [`install_sql`] for a migration, which fails if a lock keeps it from setting the sequence of topics.
+#[doc(hidden)]
+#[must_use]
+pub fn upgrade_sql(schema: &Identifier) -> String {
+    install_sql(schema) + &topic::install::advance_sequence(&schema.to_string())
+}
+
 /// Returns the statements that install whatever is missing or outdated, under [`LOCK`].
 pub(crate) fn missing_objects_sql(quoted_schema: &str) -> String {
     marks().start_sql(quoted_schema)

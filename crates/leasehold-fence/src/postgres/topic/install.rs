@@ -76,12 +76,22 @@ pub(crate) fn install_if_allowed(quoted_schema: &str) -> String {
         + &unless(&advance, "insufficient_privilege OR read_only_sql_transaction OR lock_not_available")
 }
 
+/// Returns a statement that sets the sequence of arrivals, if that is behind and the session may. It fails beside an
+/// open transaction that has appended, so that a migration does not pass for complete.
+pub(crate) fn advance_sequence(quoted_schema: &str) -> String {
+    unless(&ADVANCE_SEQUENCE.replace("@schema@", quoted_schema), "insufficient_privilege OR read_only_sql_transaction")
+}
+
 /// Returns a statement that grants all that programs do with topics, if the schema has them, and this role may.
 pub(crate) fn grant(quoted_schema: &str, quoted_role: &str) -> String {
     let functions = ENTRIES.replace("@schema@", quoted_schema);
     unless(
         &format!(
-            "GRANT EXECUTE ON FUNCTION {functions} TO {quoted_role};\n  \
+            "IF pg_catalog.to_regproc('{quoted_schema}.topic_look') IS NOT NULL \
+               AND pg_catalog.to_regproc('{quoted_schema}.topic_lock_history') IS NULL THEN\n    \
+             RAISE WARNING 'the topics are outdated, so no right to them is granted: run `leasehold doctor --migrate \
+             --store URL`, and then repeat this';\n  END IF;\n  \
+             GRANT EXECUTE ON FUNCTION {functions} TO {quoted_role};\n  \
              GRANT SELECT ON {quoted_schema}.topic_lag, {quoted_schema}.parked TO {quoted_role};\n  \
              GRANT SELECT, INSERT ON {quoted_schema}.progress_skip TO {quoted_role};"
         ),
@@ -93,6 +103,6 @@ pub(crate) fn grant(quoted_schema: &str, quoted_role: &str) -> String {
 mod tests {
     #[test]
     fn a_change_of_the_sql_raises_the_revision() {
-        super::objects().assert_revision_describes_script(&[2_884_193_649, 1_085_220_286]);
+        super::objects().assert_revision_describes_script(&[2_884_193_649, 284_005_664]);
     }
 }

@@ -89,6 +89,8 @@ BEGIN
   IF oldest IS NULL THEN
     RETURN;
   END IF;
+  -- Reading the sequence locks it. A repair locks the table first, so the other order could deadlock.
+  LOCK TABLE @schema@.topic_pending IN ROW EXCLUSIVE MODE;
   IF @schema@.topic_is_ahead_of_sequence(t) THEN
     PERFORM @schema@.topic_advance_sequence();
   END IF;
@@ -125,6 +127,7 @@ DECLARE
   t text COLLATE "C";
   known bigint;
   share bigint;
+  has_checked_sequence boolean := false;
 BEGIN
   -- Above that level, it would number from an old snapshot, and make the transactions of producers fail.
   IF current_setting('transaction_isolation') <> 'read committed' THEN
@@ -137,10 +140,11 @@ BEGIN
     cost_micros := 0;
     IF pg_try_advisory_xact_lock(@schema@.topic_lock(t, 'numbers')) THEN
       -- Only another topic may still show that the sequence is behind. To ask them all is too costly for each look.
-      IF coalesce(known, 0) = 0
+      IF NOT has_checked_sequence AND coalesce(known, 0) = 0
         AND (SELECT p.arrival FROM @schema@.topic_pending p WHERE p.topic = t ORDER BY p.arrival LIMIT 1) IS NOT NULL
       THEN
         PERFORM @schema@.topic_advance_sequence();
+        has_checked_sequence := true;
       END IF;
       -- Many backlogs together must not outlast a timeout, or none of them would ever move.
       share := CASE WHEN clock_timestamp() - began < interval '250 ms' THEN 1 ELSE 100 END;

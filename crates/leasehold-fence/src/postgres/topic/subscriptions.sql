@@ -206,6 +206,9 @@ BEGIN
   IF starts_with(who, '@relay@') THEN
     -- The new name may have a queue that has outlived the row of its subscription.
     PERFORM @schema@.relay_lock(t, who), @schema@.relay_drop(t, heir, false);
+    -- The marks of the new name cannot show that a caller without a name has another lease, so its claim gets a name.
+    UPDATE @schema@.relay_claim c SET lease = who
+      WHERE c.queue = (SELECT r.queue FROM @schema@.relay_queue r WHERE r.topic = t AND r.consumer = who) AND c.lease = '';
     UPDATE @schema@.relay_queue r SET consumer = heir WHERE r.topic = t AND r.consumer = who;
   END IF;
   PERFORM @schema@.topic_store_positions(t, heir, count, @schema@.topic_lock_positions(t, who, count));

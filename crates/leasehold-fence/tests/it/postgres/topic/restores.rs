@@ -98,7 +98,13 @@ async fn a_repair_of_the_sequence_is_whole_or_not_at_all(stage: Stage<'_>) {
     stage.server.sql("BEGIN; SELECT leasehold.topic_advance_sequence(); ROLLBACK");
     assert_eq!(stage.call(IS_BEHIND), "t");
 
+    // An open producer keeps the repair out. That fails a migration, but no start.
     let job = client(&url("app", stage.server.addr())).await;
+    job.batch_execute("BEGIN; SELECT leasehold.append('other', '', '1')").await.unwrap();
+    let error = stage.server.try_sql(&marks_sql(&Identifier::new("leasehold").unwrap())).unwrap_err();
+    assert!(error.contains("commit that transaction"), "{error}");
+    job.batch_execute("ROLLBACK").await.unwrap();
+
     let subscribe =
         "BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT leasehold.subscribe('orders', 'late', 1, NULL)";
     let error = job.batch_execute(subscribe).await.unwrap_err();
