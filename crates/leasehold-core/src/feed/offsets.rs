@@ -128,6 +128,11 @@ pub trait Offsets: Destination {
         async { Ok(Some(false)) }
     }
 
+    /// Returns whether the database has a schema of this name. One without schemas has all.
+    fn schema_exists(&self, _name: &str) -> impl Future<Output = Result<bool, FencedError>> + Send {
+        async { Ok(true) }
+    }
+
     /// Returns whether a name is known to be retired in a topic. It changes nothing.
     fn is_retired(
         &self,

@@ -119,11 +119,17 @@ impl<D: Topics> ConsumerAdmin<D> {
     /// dropped, you need not call this. It changes nothing on SQLite.
     ///
     /// # Errors
-    /// `Invalid` unless `schema` has 1 to 63 bytes, and no NUL.
+    /// `Invalid` unless `schema` has 1 to 63 bytes, and no NUL. `Refused` if the database has no such schema.
     pub async fn reassign(&self, schema: &str) -> Result<Vec<Change>, AdminError> {
         if !(1..=MAX_SCHEMA_BYTES).contains(&schema.len()) || schema.contains('\0') {
             return Err(AdminError::invalid(format!(
                 "the name of a schema has 1 to {MAX_SCHEMA_BYTES} bytes, and no NUL"
+            )));
+        }
+        // Any consumer would adopt the offsets of a schema that does not exist.
+        if !self.database.schema_exists(schema).await.map_err(AdminError::of_read)? {
+            return Err(AdminError::refused(format!(
+                "the database has no schema {schema}; give its exact name, without quotes"
             )));
         }
         let schema = schema.to_owned();

@@ -212,6 +212,7 @@ fn offsets_are_reassigned_while_their_former_schema_exists() {
     stage.run_subscription("totals");
     has(&stage.wait_for("(shared)"), &["`leasehold feed reassign`"]);
     has(&stage.paste("leasehold feed resume totals"), &["it is not paused"]);
+    exits(&mut stage.command("feed reassign totals Public"), 64, "no schema Public");
     has(&stage.ok("feed reassign totals public --dry-run"), &["would reassign totals"]);
     assert_eq!((stage.check(), stage.applied()), (1, String::new()), "I36");
 

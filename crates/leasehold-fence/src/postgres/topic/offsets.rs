@@ -3,7 +3,7 @@
 //! These statements need no function, so they work for a program without topics. Only a skip needs a table of its own.
 
 use super::{LIMIT_WAIT, Server, TextRow, decode, inspect, text};
-use crate::postgres::{idle::limit_idle, may_hide_rows, statements::check_writable, trigger::quote_literal};
+use crate::postgres::{idle::limit_idle, may_hide_rows, progress::find_schema, statements::check_writable, trigger::quote_literal};
 use leasehold_core::{
     FencedError,
     feed::{
@@ -45,6 +45,10 @@ macro_rules! offsets_methods {
 
         async fn is_sequence_behind(&self) -> Result<Option<bool>, FencedError> {
             offsets::is_sequence_behind(self).await
+        }
+
+        async fn schema_exists(&self, name: &str) -> Result<bool, FencedError> {
+            offsets::schema_exists(self, name).await
         }
 
         async fn is_retired(&self, name: &str, who: &str) -> Result<bool, FencedError> {
@@ -127,6 +131,11 @@ pub(crate) async fn is_sequence_behind(server: &impl Server) -> Result<Option<bo
     }
     let rows = inspect(server, format!("{}.{CALL}", server.schema())).await?;
     Ok(rows.first().map(|row| row.is_true(0)))
+}
+
+pub(crate) async fn schema_exists(server: &impl Server, name: &str) -> Result<bool, FencedError> {
+    let rows = inspect(server, format!("EXISTS ({})", find_schema(name))).await?;
+    Ok(rows.first().is_some_and(|row| row.is_true(0)))
 }
 
 /// Only functions may read the retired names, so this revives the name, and rolls that back.
