@@ -191,7 +191,8 @@ where
         own_commit(limit, D::commit(tx)).await?;
         partition.machine.set_orphaned(is_orphaned);
         if is_orphaned && let Some(owner) = partition.machine.other_schema(&row) {
-            let cause = format!("the schema {owner} no longer exists; if its data is gone too, rewind the consumer");
+            let cause =
+                format!("the schema {owner} no longer exists; if its data is gone too, rewind the consumer");
             partition.telemetry.warn("a consumer goes on from the offset of another schema", &cause);
         }
 

@@ -79,7 +79,10 @@ pub(crate) fn install_if_allowed(quoted_schema: &str) -> String {
 /// Returns a statement that sets the sequence of arrivals, if that is behind and the session may. It fails beside an
 /// open transaction that has appended, so that a migration does not pass for complete.
 pub(crate) fn advance_sequence(quoted_schema: &str) -> String {
-    unless(&ADVANCE_SEQUENCE.replace("@schema@", quoted_schema), "insufficient_privilege OR read_only_sql_transaction")
+    unless(
+        &ADVANCE_SEQUENCE.replace("@schema@", quoted_schema),
+        "insufficient_privilege OR read_only_sql_transaction",
+    )
 }
 
 /// Returns a statement that grants all that programs do with topics, if the schema has them, and this role may.

@@ -3,7 +3,10 @@
 //! These statements need no function, so they work for a program without topics. Only a skip needs a table of its own.
 
 use super::{LIMIT_WAIT, Server, TextRow, decode, inspect, text};
-use crate::postgres::{idle::limit_idle, may_hide_rows, progress::find_schema, statements::check_writable, trigger::quote_literal};
+use crate::postgres::{
+    idle::limit_idle, may_hide_rows, progress::find_schema, statements::check_writable,
+    trigger::quote_literal,
+};
 use leasehold_core::{
     FencedError,
     feed::{
