@@ -129,6 +129,12 @@ async fn change<S: Server>(server: &S, call: String) -> Result<Vec<S::Row>, Fenc
     ask(server, &[FLUSH, LIMIT_WAIT], format!("{}.{call}", server.schema())).await
 }
 
+/// Is [`change`] for a function that retires a name. Those of revision 1 would succeed without doing so. That revision
+/// lacks the function that takes the topic's lock here, so the request fails until the schema is migrated.
+async fn retire<S: Server>(server: &S, topic: &str, call: String) -> Result<Vec<S::Row>, FencedError> {
+    change(server, format!("{call} FROM {}.topic_lock_history({})", server.schema(), text(topic))).await
+}
+
 /// Returns a literal of this type. Without its type, a function of the same name in the schema could be preferred.
 fn text(value: &str) -> String {
     quote_literal(value) + "::pg_catalog.text"
@@ -194,7 +200,9 @@ pub(crate) async fn rename(
     consumer: &str,
     to: &str,
 ) -> Result<(), FencedError> {
-    change(server, format!("rename({}, {}, {})", text(topic), text(consumer), text(to))).await.map(drop)
+    retire(server, topic, format!("rename({}, {}, {})", text(topic), text(consumer), text(to)))
+        .await
+        .map(drop)
 }
 
 pub(crate) async fn unsubscribe(
@@ -202,7 +210,7 @@ pub(crate) async fn unsubscribe(
     topic: &str,
     consumer: &str,
 ) -> Result<bool, FencedError> {
-    let rows = change(server, format!("unsubscribe({}, {})", text(topic), text(consumer))).await?;
+    let rows = retire(server, topic, format!("unsubscribe({}, {})", text(topic), text(consumer))).await?;
     Ok(rows.first().is_some_and(|row| row.is_true(0)))
 }
 
@@ -304,7 +312,7 @@ pub(crate) fn remedy(quoted_schema: &str, code: Option<&SqlState>) -> Option<Str
     match *code? {
         SqlState::INVALID_SCHEMA_NAME | SqlState::UNDEFINED_FUNCTION | SqlState::UNDEFINED_TABLE => {
             Some(format!(
-                "create the tables of topics in the schema {quoted_schema}: as its owner, run `leasehold doctor \
+                "create or upgrade the tables of topics in the schema {quoted_schema}: as its owner, run `leasehold doctor \
                  --migrate --store URL` or call `install`"
             ))
         }

@@ -8,7 +8,7 @@ use super::{
     decode::{self, in_micros},
     inspect,
     offsets::MAX_IDLE_MILLIS,
-    text,
+    retire, text,
 };
 use crate::postgres::{idle::limit_idle, statements::check_writable};
 use leasehold_core::{
@@ -253,6 +253,6 @@ pub(crate) async fn skip(
 }
 
 pub(crate) async fn discard(server: &impl Server, topic: &str, consumer: &str) -> Result<bool, FencedError> {
-    let rows = change(server, format!("relay_discard({})", names(topic, consumer))).await?;
+    let rows = retire(server, topic, format!("relay_discard({})", names(topic, consumer))).await?;
     Ok(rows.first().is_some_and(|row| row.is_true(0)))
 }

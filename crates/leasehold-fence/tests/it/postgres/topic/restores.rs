@@ -5,6 +5,7 @@ use super::{
     stage::{Stage, url},
 };
 use crate::postgres::support::{Adapter, client, server};
+use leasehold::topic::Topics;
 use leasehold_fence::postgres::{Identifier, marks_sql};
 use leasehold_testkit::run_cases;
 use std::process::Command;
@@ -28,6 +29,7 @@ async fn a_restore_or_a_move_opens_nothing_and_reorders_nothing(adapter: Adapter
         a_first_look_learns_from_another_topic_that_the_sequence_is_behind(stage().await),
         a_repair_of_the_sequence_is_whole_or_not_at_all(stage().await),
         vacuum_shortens_no_table_of_large_values(stage().await),
+        outdated_functions_remove_no_name(stage().await),
     );
 }
 
@@ -111,6 +113,17 @@ async fn a_repair_of_the_sequence_is_whole_or_not_at_all(stage: Stage<'_>) {
     assert!(error.as_db_error().unwrap().message().contains("doctor --migrate"), "{error:?}");
     let _running = stage.replica().start("copy").await;
     stage.assert_applied("copy").await;
+}
+
+async fn outdated_functions_remove_no_name(stage: Stage<'_>) {
+    stage.call("subscribe('orders', 'copy', 1, 0)");
+    stage.server.sql("DROP FUNCTION leasehold.topic_lock_history");
+    with_client!(&stage.replica().db, db => {
+        let orders = db.topic::<u32>("orders");
+        for error in [orders.rename("copy", "new").await.unwrap_err(), orders.unsubscribe("copy").await.unwrap_err()] {
+            assert!(error.to_string().contains("doctor --migrate"), "I36: {error}");
+        }
+    });
 }
 
 async fn vacuum_shortens_no_table_of_large_values(stage: Stage<'_>) {
