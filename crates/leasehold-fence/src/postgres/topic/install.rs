@@ -106,6 +106,6 @@ pub(crate) fn grant(quoted_schema: &str, quoted_role: &str) -> String {
 mod tests {
     #[test]
     fn a_change_of_the_sql_raises_the_revision() {
-        super::objects().assert_revision_describes_script(&[2_884_193_649, 284_005_664]);
+        super::objects().assert_revision_describes_script(&[2_884_193_649, 702_504_792]);
     }
 }

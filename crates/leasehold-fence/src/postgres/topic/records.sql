@@ -141,7 +141,8 @@ BEGIN
     IF pg_try_advisory_xact_lock(@schema@.topic_lock(t, 'numbers')) THEN
       -- Only another topic may still show that the sequence is behind. To ask them all is too costly for each look.
       IF NOT has_checked_sequence AND coalesce(known, 0) = 0
-        AND (SELECT p.arrival FROM @schema@.topic_pending p WHERE p.topic = t ORDER BY p.arrival LIMIT 1) IS NOT NULL
+        AND (@schema@.topic_head(t) > 0
+          OR (SELECT p.arrival FROM @schema@.topic_pending p WHERE p.topic = t ORDER BY p.arrival LIMIT 1) IS NOT NULL)
       THEN
         PERFORM @schema@.topic_advance_sequence();
         has_checked_sequence := true;
