@@ -251,7 +251,7 @@ pub enum Verb {
     /// In that database, or else in the store, it also reports consumers that are stalled, paused or five minutes behind
     /// their topic, and relays with parked keys. A database with consumers need not have the tables of entities.
     ///
-    /// In both, it reports what a move of a PostgreSQL database can leave, and --migrate mends: functions that every role may
+    /// In both, it reports what a move can leave, and --migrate mends in the store: functions that every role may
     /// call, as after a restore without privileges, and a sequence of topics that is behind, as after logical replication.
     #[command(after_help = DOCTOR_EXIT_HELP)]
     Doctor(Doctor),

@@ -4,7 +4,7 @@
 //! columns are text, so that each client needs only one way to send a [`Query`].
 
 use super::{
-    LIMIT_WAIT, Server, TextRow, ask, change,
+    LIMIT_WAIT, Server, TextRow, ask,
     decode::{self, in_micros},
     inspect,
     offsets::MAX_IDLE_MILLIS,
@@ -214,7 +214,7 @@ fn parked_key(row: &impl TextRow) -> Result<Parked, FencedError> {
     })
 }
 
-/// Like [`change`], for a call with parameters.
+/// Like [`change`](super::change), for a call with parameters.
 async fn change_with<S: Parameterized>(
     server: &S,
     call: String,
