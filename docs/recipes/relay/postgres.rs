@@ -99,7 +99,8 @@ async fn an_operator_retries_skips_renames_and_removes() {
     assert_eq!(stage.sql("SELECT relay, waiting FROM leasehold.parked").await, "sender|1");
     stage.sql(&statement("discard()").replace("mailer", "sender")).await;
     assert_eq!(stage.sql(QUEUES).await, "");
-    stage.sql(recipe_text!("relay-subscribe")).await;
+    stage.sql("SELECT leasehold.revive('mails', 'relay:mailer')").await;
+    stage.sql("SELECT leasehold.subscribe_relay('mails', 'mailer', NULL)").await;
     stage.sql(statement("unsubscribe()")).await;
     assert_eq!(stage.sql("SELECT count(*) FROM leasehold.topic_subscription").await, "0");
 }
