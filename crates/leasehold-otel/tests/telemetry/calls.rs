@@ -37,7 +37,7 @@ async fn a_call_continues_the_trace_of_its_record_and_a_retry_links_to_it() {
     let request = named(&spans, "request")[0];
     let [first, retry] = named(&spans, "relay.call")[..] else { panic!("{spans:#?}") };
     assert_eq!((&first.trace, &first.parent), (&request.trace, &request.id));
-    assert_eq!(first.error.as_deref(), Some("https://h.example is down"));
+    assert_eq!(first.error.as_deref(), Some("https://h.example/<hidden> is down"));
     assert_eq!(retry.links, [(request.trace.clone(), request.id.clone())]);
     assert!(retry.parent.is_empty() && retry.error.is_none());
     let parents = Vec::from_iter(named(&spans, "post").into_iter().map(|post| &post.parent));
