@@ -88,13 +88,14 @@ async fn assert_promotion_waits(mut server: RedisServer) {
     let line = format!("replicaof 127.0.0.1 {}\n", silent.local_addr().unwrap().port());
     fs::write(&config, fs::read_to_string(&config).unwrap() + &line).unwrap();
     server.restart().await.unwrap();
-    let answer = ask(&early, &request("job", "other")).await;
+    let missed = request("granted-meanwhile", "other");
+    let answer = ask(&early, &missed).await;
     assert!(matches!(answer, Acquire::Refused(_)), "{answer:?}");
 
     server.cli(&["REPLICAOF", "NO", "ONE"]);
-    assert_job_waits(&early).await;
-    assert_job_waits(&open(&server.url()).await).await;
-    assert_job_waits(&late).await;
+    assert_waits(ask(&early, &missed).await);
+    assert_waits(ask(&open(&server.url()).await, &missed).await);
+    assert_waits(ask(&late, &missed).await);
 }
 
 async fn a_log_with_hidden_settings_spares_no_wait(flavour: Flavour) {
