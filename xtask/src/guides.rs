@@ -100,7 +100,7 @@ const GUIDES: [Guide; 11] = [
     },
 ];
 
-/// The step `guides` of `check`.
+/// The step `guides` of `release`.
 pub(crate) fn check() -> Result<Verdict> {
     QUERY.build()?;
     for guide in &GUIDES {
