@@ -20,6 +20,8 @@ pub(crate) struct LeaseChoice {
     /// The name of the roster that lists the waiters.
     pub(crate) roster: LeaseName,
     pub(crate) places: Arc<[LeaseName]>,
+    /// Whether this is the plain lease with a semaphore's name, which the caller needs beside the place that it has.
+    pub(crate) is_for_place: bool,
 }
 
 impl LeaseChoice {
@@ -32,7 +34,7 @@ impl LeaseChoice {
 
 impl From<LeaseName> for LeaseChoice {
     fn from(name: LeaseName) -> Self {
-        Self { roster: name.clone(), places: Arc::new([name.clone()]), name }
+        Self { roster: name.clone(), places: Arc::new([name.clone()]), name, is_for_place: false }
     }
 }
 
