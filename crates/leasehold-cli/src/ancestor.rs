@@ -163,33 +163,9 @@ pub(crate) async fn warn_of_lock_order(session: &Session, awaited: &LeaseName) {
     }
 }
 
-/// Returns the claim of an ancestor on a place of the semaphore `name`, if one still has such a claim.
-pub(crate) async fn place_claim(session: &Session, name: &LeaseName) -> Option<Claim> {
-    let prefix = format!("{}/place/", name.as_str());
-    for lock in ancestor_locks() {
-        if lock.lease.strip_prefix(&prefix).is_some_and(|index| index.parse::<u32>().is_ok())
-            && let Ok(place) = LeaseName::new(lock.lease)
-            && let Some(claim) = ancestor_claim(session, &place).await
-        {
-            return Some(claim);
-        }
-    }
-    None
-}
-
-/// Like [`refuse_held`] for the lease `name`, which an ancestor also holds if it has a place of the semaphore `name`.
-pub(crate) async fn refuse_deadlock(
-    session: &Session,
-    name: &LeaseName,
-    conflict_exit_code: u8,
-) -> Result<(), Exit> {
-    let held = place_claim(session, name).await.map_or_else(|| name.clone(), |place| place.name);
-    refuse_held(session, [held], conflict_exit_code).await
-}
-
 /// Prints an error and fails with `conflict_exit_code` if ancestors hold all of `names`, because waiting
 /// would deadlock. `names` is either one lease, or all permits (*places*) of a semaphore.
-pub(crate) async fn refuse_held(
+pub(crate) async fn refuse_deadlock(
     session: &Session,
     names: impl IntoIterator<Item = LeaseName>,
     conflict_exit_code: u8,

@@ -45,7 +45,6 @@ use crate::{
     client::{messenger::MessengerMsg, watcher::LeaseWatch},
     context::Context,
     departure::{Departure, Successors},
-    error::SHARERS_HINT,
     handoff::Requester,
     health::{FurtherSuccessors, Health},
     holding::holder::{HolderArgs, HolderMsg, LeaseHolder, Settings, TermEvent, TermReport},
@@ -807,8 +806,7 @@ impl ElectionState {
     /// Publishes `leader`, unless the observation is outdated. It is outdated if `as_of`, the latest fencing
     /// token at the time of the observation, is below the token of the leader that is already published.
     fn publish_leader(&self, leader: Option<Leader>, as_of: Option<Fence>) {
-        let is_shared = leader.as_ref().is_some_and(|leader| leader.replica.is_shared());
-        let is_new = self.args.leader.send_if_modified(|current_leader| {
+        self.args.leader.send_if_modified(|current_leader| {
             let is_older =
                 current_leader.as_ref().is_some_and(|current_leader| as_of < Some(current_leader.fence));
             let has_changed = !is_older && *current_leader != leader;
@@ -817,13 +815,6 @@ impl ElectionState {
             }
             has_changed
         });
-        if is_new && is_shared {
-            tracing::warn!(
-                target: "leasehold::election",
-                lease = %self.args.options.name,
-                "the election waits until the sharers of its lease have left; {SHARERS_HINT}"
-            );
-        }
     }
 }
 

@@ -9,10 +9,6 @@ use leasehold_core::{
 };
 use std::{error::Error, sync::Arc, time::Duration};
 
-/// Tells a caller that waits behind a shared term who its holders can be. The store does not record that.
-pub(crate) const SHARERS_HINT: &str =
-    "sharers are readers, or a semaphore or a group of shards with that name";
-
 /// A setting is invalid. Nothing was sent to the store.
 #[derive(Clone, PartialEq, thiserror::Error)]
 #[non_exhaustive]
@@ -88,8 +84,8 @@ pub enum ConfigError {
     },
     /// Work requested a lease that it already holds.
     ///
-    /// This error is returned if either hold is shared, if the inner hold has several names, or if one of the two is
-    /// a semaphore of that name. Otherwise the inner hold logs a warning and waits.
+    /// This error is returned if either hold is shared, or if the inner hold has several names. Otherwise the
+    /// inner hold logs a warning and waits.
     #[error(
         "this work already holds lease {name}, and a hold cannot be nested, upgraded or downgraded: \
          end the outer hold first"
@@ -134,8 +130,8 @@ pub enum HoldError {
         name: LeaseName,
         /// The reason: another replica holds the lease, the wait timed out, or the store failed.
         defeat: Defeat,
-        /// Who blocked a caller that waited behind a shared term, or a semaphore's caller that has found a
-        /// place, as a text for people. The message of this error includes it.
+        /// Who blocked a caller that waited behind a shared term, as a text for people. The message of this
+        /// error includes it.
         blockers: Option<Box<str>>,
     },
     /// The lease was lost. If [`is_unknown`](Self::is_unknown) returns `true`, the work was cancelled while
@@ -187,11 +183,7 @@ fn not_acquired_suffix(defeat: &Defeat, blockers: Option<&str>) -> String {
     if defeat.may_be_held() {
         return "; the work did not run, but the lease may be held until its ttl ends".to_owned();
     }
-    match (blockers, defeat) {
-        (Some(blockers), _) => format!("; {blockers}"),
-        (None, Defeat::Busy(held)) if held.by.is_shared() => format!("; {SHARERS_HINT}"),
-        (None, _) => String::new(),
-    }
+    blockers.map(|blockers| format!("; {blockers}")).unwrap_or_default()
 }
 
 /// Returns the suffix of the message of [`HoldError::Failed`]. The cause of a loss is left out if the work's

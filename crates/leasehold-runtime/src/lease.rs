@@ -16,7 +16,7 @@
 //! | `holding`, `scoped` | the holding phase, and work that runs in the caller's task |
 //! | `guard` | a hold without a closure, which lasts as long as a value |
 //! | `semaphore` | a hold of any one of several leases |
-//! | `several` | work that needs several leases at once, as that of a semaphore does |
+//! | `several` | work that needs several leases at once |
 //! | `contention` | tells a contended join from a silent store |
 //! | `nesting` | notices work that waits for itself |
 //! | `shutdown` | when the shutdown of the node reaches a hold |
@@ -121,8 +121,8 @@ use wait::Wait;
 ///
 /// A lease is not reentrant: work that asks for its own lease waits for itself. Within [`hold`](Self::hold)
 /// and [`hold_scoped`](Self::hold_scoped), this is logged as a warning at once. The inner call instead fails
-/// with [`ConfigError::Nested`] if it uses [`and`](Self::and), or if either hold is [`shared`](Self::shared)
-/// or is that of a [`Semaphore`] with the same name. Code under a guard and tasks that the work has spawned count as separate callers, and simply wait.
+/// with [`ConfigError::Nested`] if it uses [`and`](Self::and), or if either hold is [`shared`](Self::shared).
+/// Code under a guard and tasks that the work has spawned count as separate callers, and simply wait.
 ///
 /// Long waits are logged to help you find deadlocks:
 ///
@@ -597,7 +597,7 @@ impl Lease {
         let node = self.node.clone();
         Box::pin(async move {
             let work = work.in_current_span(&node.context().traces);
-            if self.needs_several_leases() {
+            if !self.others.is_empty() {
                 return MultiHold::new(self, Verbosity::Normal)?.spawn(work).await;
             }
             let hold = self.hold_one(work, |_| ())?;
@@ -639,10 +639,7 @@ impl Lease {
     {
         let _keep_node_alive = self.node.clone();
         let describe_error = |_: &E| "the work returned an error".into();
-        let Outcome { work_result, hold_result, has_begun } = if self.needs_several_leases() {
-            // Boxed, so that this branch does not enlarge the future of a hold with one name.
-            Box::pin(MultiHold::new(self, Verbosity::Quiet)?.run(work, describe_error)).await
-        } else {
+        let Outcome { work_result, hold_result, has_begun } = if self.others.is_empty() {
             let (term_tx, term_rx) = oneshot::channel();
             let nesting = self.check_nesting()?;
             let start = self.begin(WorkSite::Caller(term_tx), &nesting, None, Verbosity::Quiet)?;
@@ -658,6 +655,9 @@ impl Lease {
                 Err(_) => None,
             };
             Outcome { work_result, hold_result: hold.join().await, has_begun }
+        } else {
+            // Boxed, so that this branch does not enlarge the future of a hold with one name.
+            Box::pin(MultiHold::new(self, Verbosity::Quiet)?.run(work, describe_error)).await
         };
 
         let work_result = work_result.transpose().unwrap_or_else(|panic| std::panic::resume_unwind(panic));
@@ -709,11 +709,6 @@ impl Lease {
         erased::downcast(Box::pin(self.hold_one(ErasedWork::new(work), on_start)?)).await
     }
 
-    /// Returns whether the hold has several names, or is that of a semaphore, which needs a place and its name.
-    fn needs_several_leases(&self) -> bool {
-        !self.others.is_empty() || self.choice.as_ref().is_ok_and(LeaseChoice::is_semaphore)
-    }
-
     /// Begins the hold of a single lease, whose work runs in a worker actor. Returns the wait for its result,
     /// which does not keep the large `self`.
     fn hold_one(
@@ -745,7 +740,9 @@ impl Lease {
     fn check_nesting(&self) -> Result<Nesting, ConfigError> {
         let choice = self.choice.as_ref().map_err(Clone::clone)?;
         let nesting = Nesting::here(self.node.context());
-        nesting.refuse_sharing(&choice.name, self.access)?;
+        if !choice.is_semaphore() {
+            nesting.refuse_sharing(&choice.name, self.access)?;
+        }
         if !self.wait.limit().is_zero() {
             nesting.warn_if_self_deadlock(choice);
         }

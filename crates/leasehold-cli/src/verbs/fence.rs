@@ -39,7 +39,6 @@ pub(super) async fn check(check: FenceCheck, common: Common) -> Result<Exit, Exi
     let (reaper, mut signals) = reaper_and_signals()?;
     let session = Session::open(common).await?;
     let exit = match Order::of_words(check.command.iter().cloned()) {
-        _ if names_semaphore(&check, &session).await => Exit::Usage,
         None => admit(&check, &session).await?,
         Some(spec) => {
             // The command runs under the same lease.
@@ -61,13 +60,6 @@ pub(super) async fn check(check: FenceCheck, common: Common) -> Result<Exit, Exi
     reaper.settle().await;
     session.finish();
     Ok(exit)
-}
-
-/// Returns whether `--lease` names a semaphore that is in use. Its holders share the lease of that name, but their
-/// tokens are those of their places. The name that a command has inherited is right, and needs no request.
-async fn names_semaphore(check: &FenceCheck, session: &Session) -> bool {
-    let is_inherited = std::env::var("LEASEHOLD_NAME").is_ok_and(|name| name == check.lease.as_str());
-    !is_inherited && Composite::find_busy_semaphore(&check.lease, session).await.is_some()
 }
 
 /// Reports the wait after [`WAIT_NOTICE_DELAY`], if standard error is a terminal.

@@ -97,18 +97,12 @@ async fn perform(handoff: &Handoff, common: Common, start: RequestStart) -> Resu
     let record = session.request(Verb::Inspect, session.store.inspect(name)).await?;
     let exchange_time = read_start.elapsed() * READS_PER_EXCHANGE;
 
-    let mut leader = record.claim().cloned();
-    let is_shared = leader.as_ref().is_some_and(|claim| claim.replica.is_shared());
-    if is_shared && Composite::find_busy_semaphore(name, &session).await.is_some() {
-        // The holders of the places share the lease, and none of them leads.
-        leader = None;
-    }
-    let Some(claim) = leader else {
+    let Some(claim) = record.claim().cloned() else {
         let why = explain_no_leader(name, &record, &session).await;
         say::note(format_args!("lease {}: {why}", handoff.name));
         return Ok(start.report(Verdict::Vacated, None, Some(why)));
     };
-    if is_shared {
+    if claim.replica.is_shared() {
         let why = "a shared term cannot be handed over; to end it, stop the members that share it, which \
                    `status` lists";
         say::note(format_args!("lease {}: {why}", handoff.name));

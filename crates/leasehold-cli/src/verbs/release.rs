@@ -18,10 +18,6 @@ pub(super) async fn release(release: Release, common: Common) -> Result<Exit, Ex
     let session = Session::open(common).await?;
     let Release { name, reason, .. } = release;
     let name = session.resolve_name(&name).await?;
-    if let Some(semaphore) = Composite::find_busy_semaphore(&name, &session).await {
-        session.finish();
-        return Ok(refuse_composite(&name, &semaphore));
-    }
     // `Force` has its own error variants, so the request is wrapped in `Ok` to fit `ask`.
     let force = || async { Ok(session.store.force_release(&name, &session.replica, &reason).await) };
     let report_failure =
@@ -48,11 +44,6 @@ pub(super) async fn release(release: Release, common: Common) -> Result<Exit, Ex
     Ok(exit)
 }
 
-fn refuse_composite(name: &LeaseName, composite: &Composite) -> Exit {
-    say::note(format_args!("nothing was released: {name} is {composite}"));
-    Exit::Usage
-}
-
 /// Reports that no replica holds the lease, with a hint if it is reserved or an idle semaphore. The name of a
 /// group, or of a semaphore that is in use, is a usage error, because their holders go on.
 async fn report_vacant(name: &LeaseName, session: &Session) -> Exit {
@@ -70,7 +61,10 @@ async fn report_vacant(name: &LeaseName, session: &Session) -> Exit {
             Some(semaphore) if semaphore.is_idle_semaphore() => {
                 format!("; this is {semaphore}")
             }
-            Some(composite) => return refuse_composite(name, &composite),
+            Some(composite) => {
+                say::note(format_args!("nothing was released: {name} is {composite}"));
+                return Exit::Usage;
+            }
         },
     };
     say::out(&format!("lease {name}: no replica holds it{hint}\n")).ok();

@@ -1,7 +1,7 @@
 //! `run`: holds a lease while a command runs, then exits with the command's status.
 //!
 //! With `--limit`, the name is a semaphore, and the command holds one of its *places*, the leases
-//! `NAME/place/N`, and shares the lease `NAME`. With `--shared`, it holds the lease together with other *sharers*, as under a read lock.
+//! `NAME/place/N`. With `--shared`, it holds the lease together with other *sharers*, as under a read lock.
 
 use super::{command_runner, reaper_and_signals, validate_timing_and_warn};
 use crate::{
@@ -62,10 +62,11 @@ pub(super) async fn run(run: Run, common: Common, telemetry: &Observed) -> Resul
     let open_duration = open_start.elapsed();
 
     refuse_nested_hold(&session, &lease_options.name, &names, limit, &sharing, &waiting).await?;
-    // A lock that waits for an ancestor's place must not hold up this run, for which that ancestor waits.
-    let has_outer_place =
-        limit.is_some() && ancestor::place_claim(&session, &lease_options.name).await.is_some();
-    let priority = if has_outer_place { i32::MAX } else { waiting.priority };
+    let awaited_leases = match limit {
+        // The first place stands for the semaphore in reports of a long wait.
+        Some(_) => Vec::from_iter(place_lease(&lease_options.name, 0)),
+        None => names.clone(),
+    };
 
     let node = session.node(telemetry).await?;
     let mut runner =
@@ -86,7 +87,7 @@ pub(super) async fn run(run: Run, common: Common, telemetry: &Observed) -> Resul
     macro_rules! configured {
         ($builder:expr) => {{
             let builder = $builder.ttl(timing.ttl()).grace(timing.grace());
-            let builder = builder.crash_witness(lease_options.crash_witness).priority(priority);
+            let builder = builder.crash_witness(lease_options.crash_witness).priority(waiting.priority);
             match (waiting.try_once, waiting.wait) {
                 (true, _) => builder.try_once(),
                 (false, Some(at_most)) => builder.wait(at_most),
@@ -109,12 +110,9 @@ pub(super) async fn run(run: Run, common: Common, telemetry: &Observed) -> Resul
         }
     };
     let wait_notices = async {
-        tokio::time::sleep(WAIT_NOTICE_DELAY).await;
-        if limit.is_some() {
-            report_wait(semaphore_blocker(&session, &lease_options.name).await, &has_started);
-        } else {
-            report_wait(blocking_claim(&session, &names).await, &has_started);
-            report_nested_wait(&session, &names, &has_started).await;
+        report_wait(&session, &awaited_leases, &has_started).await;
+        if limit.is_none() {
+            report_nested_wait(&session, &awaited_leases, &has_started).await;
         }
     };
     let result = hold_unless_signalled(hold, &mut signals, &has_started, wait_notices).await;
@@ -127,7 +125,6 @@ pub(super) async fn run(run: Run, common: Common, telemetry: &Observed) -> Resul
         Ok(Err(HoldError::NotAcquired {
             name,
             defeat: defeat @ (Defeat::Busy(_) | Defeat::TimedOut { last: Some(Obstacle::Held(_)) }),
-            blockers: None,
             ..
         })) if limit.is_some() => {
             report_full_semaphore(&name, &defeat);
@@ -142,8 +139,8 @@ pub(super) async fn run(run: Run, common: Common, telemetry: &Observed) -> Resul
 
 /// Fails if this run would deadlock with a `leasehold` process among its ancestors.
 ///
-/// - With a `limit`, that happens if the ancestors hold every place of the semaphore `name`, or the lease `name`.
-/// - Otherwise, it happens if they hold any of `all_names`, or a place of a semaphore with such a name.
+/// - With a `limit`, that happens if the ancestors hold every place of the semaphore `name`.
+/// - Otherwise, it happens if they hold any of `all_names`.
 async fn refuse_nested_hold(
     session: &Session,
     name: &LeaseName,
@@ -157,15 +154,14 @@ async fn refuse_nested_hold(
             return Ok(());
         }
         let places = (0..limit).filter_map(|place| place_lease(name, place));
-        ancestor::refuse_held(session, [name.clone()], waiting.conflict_exit_code).await?;
-        return ancestor::refuse_held(session, places, waiting.conflict_exit_code).await;
+        return ancestor::refuse_deadlock(session, places, waiting.conflict_exit_code).await;
     }
 
     // `--try` cannot deadlock, but only an exclusive attempt on a single lease skips the check. A nested
     // sharer, for example, would succeed or fail by chance, depending on whether a writer is waiting.
     if !waiting.try_once || sharing.shared || all_names.len() > 1 {
         for lease_name in all_names {
-            ancestor::refuse_deadlock(session, lease_name, waiting.conflict_exit_code).await?;
+            ancestor::refuse_deadlock(session, [lease_name.clone()], waiting.conflict_exit_code).await?;
         }
     }
     Ok(())
@@ -216,19 +212,17 @@ async fn hold_unless_signalled<T>(
     }
 }
 
-/// Reports the wait for the claim `blocker` to systemd and to a terminal.
-fn report_wait(blocker: Option<Claim>, has_started: &AtomicBool) {
-    let Some(Claim { name, replica, fence, .. }) = blocker else { return };
+/// After [`WAIT_NOTICE_DELAY`], reports the wait to systemd and to a terminal.
+async fn report_wait(session: &Session, names: &[LeaseName], has_started: &AtomicBool) {
+    tokio::time::sleep(WAIT_NOTICE_DELAY).await;
+    let Some(Claim { name, replica, fence, .. }) = blocking_claim(session, names).await else { return };
     if has_started.load(Ordering::Relaxed) {
         return;
     }
     systemd::ready(format!("waiting for lease {name}"));
     if std::io::stderr().is_terminal() {
-        let held_by = if replica.is_shared() {
-            "readers, a semaphore or a group hold".into()
-        } else {
-            format!("replica {replica} holds")
-        };
+        let held_by =
+            if replica.is_shared() { "sharers hold".into() } else { format!("replica {replica} holds") };
         say::note(format_args!("waiting for lease {name}, which {held_by} under fence {fence}"));
     }
 }
@@ -240,14 +234,6 @@ async fn report_nested_wait(session: &Session, names: &[LeaseName], has_started:
         && let Some(claim) = blocking_claim(session, names).await
     {
         ancestor::warn_of_lock_order(session, &claim.name).await;
-    }
-}
-
-/// Returns the claim of a lock with the semaphore's name. Without one, the first place stands for all places.
-async fn semaphore_blocker(session: &Session, name: &LeaseName) -> Option<Claim> {
-    match session.store.inspect(name).await.ok()?.claim() {
-        Some(claim) if !claim.replica.is_shared() => Some(claim.clone()),
-        _ => session.store.inspect(&place_lease(name, 0)?).await.ok()?.claim().cloned(),
     }
 }
 

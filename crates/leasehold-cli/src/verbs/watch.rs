@@ -132,12 +132,12 @@ async fn wait_for_composite(names: &[LeaseName], session: &Session) {
     let mut undecided = names.to_vec();
     while !undecided.is_empty() {
         for name in std::mem::take(&mut undecided) {
-            // The lease is read first, because a semaphore uses it only after it has a place.
-            let is_used = session.handle.inspect(&name).await.is_ok_and(|record| record.counter.is_some());
             if Composite::find(&name, session).await.is_some() {
                 return;
             }
-            if !is_used {
+            let is_plain_lease =
+                session.handle.inspect(&name).await.is_ok_and(|record| record.counter.is_some());
+            if !is_plain_lease {
                 undecided.push(name);
             }
         }

@@ -24,7 +24,7 @@ fn watch_follows_the_members_of_a_group_or_semaphore_even_if_it_starts_later() {
         Running::start(store.leasehold("elect grp --shards=2 --settle=1ms -- sleep 1000".split(' ')));
     assert_eq!(acquired(&watch("grp"), 2), ["grp/shard/0", "grp/shard/1"]);
     let _holder = Running::start(store.command("run sem --limit=2 -- sleep 1000"));
-    assert_eq!(acquired(&early, 2), ["sem", "sem/place/0"]);
+    assert_eq!(acquired(&early, 1), ["sem/place/0"]);
 }
 
 #[test]

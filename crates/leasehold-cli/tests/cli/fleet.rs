@@ -202,9 +202,7 @@ fn share_a_semaphore(first: &Host<'_>, second: &Host<'_>) {
     }
     let mut waiter = second.start(&run, LEADS);
     blocking_eventually("the other program waits", || {
-        // An earlier release first prints a line for the lease that the holders share.
-        let lines = first.exits(0, &format!("status {name} --json"));
-        let status: Value = serde_json::from_str(lines.lines().last().unwrap()).unwrap();
+        let status: Value = serde_json::from_str(&first.exits(0, &format!("status {name} --json"))).unwrap();
         status["waiters"][0]["replica"] == second.name
     });
     on_first.stop();

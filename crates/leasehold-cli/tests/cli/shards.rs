@@ -134,8 +134,6 @@ fn a_limit_lets_so_many_commands_run_and_a_killed_one_frees_its_place() {
     eventually("one waits", || store.status()["waiters"] == json!([{"replica": "c", "priority": 0}]));
     let (status, table) = (store.status(), table(&store));
     assert_eq!((&status["semaphore"], &status["holders"][1]["place"]), (&json!("job"), &json!(1)));
-    // The lease that the holders share comes first.
-    let table = &table[3..];
     assert_eq!(table[3..], ["job waiting c - - -"]);
     assert!(table[1].starts_with("job held a ") && table[2].starts_with("job held b "), "{table:?}");
     drop(second);

@@ -92,16 +92,16 @@ impl LeaseGuard {
         let node = lease.node.clone();
         let name = lease.choice.as_ref().map_err(Clone::clone)?.name.clone();
         let holds;
-        let scoped_term = if lease.needs_several_leases() {
-            let mut multi_hold = MultiHold::new(lease, Verbosity::Quiet)?;
-            let scoped_term = Box::pin(multi_hold.acquire()).await?;
-            holds = multi_hold.take_holds();
-            Some(scoped_term)
-        } else {
+        let scoped_term = if lease.others.is_empty() {
             let (term_tx, term_rx) = oneshot::channel();
             let nesting = lease.check_nesting()?;
             holds = vec![lease.begin(WorkSite::Caller(term_tx), &nesting, None, Verbosity::Quiet)?.await?];
             term_rx.await.ok()
+        } else {
+            let mut multi_hold = MultiHold::new(lease, Verbosity::Quiet)?;
+            let scoped_term = Box::pin(multi_hold.acquire()).await?;
+            holds = multi_hold.take_holds();
+            Some(scoped_term)
         };
 
         // There is no term if the hold gave up, and the term may be over if the caller was paused. In both

@@ -82,7 +82,7 @@ impl Drop for HoldHandle {
 }
 
 /// Waits for the holds of all leases that the work used, and merges their reports under the name
-/// `primary_name`, or under that of a semaphore's place.
+/// `primary_name`.
 pub(super) async fn join_all(
     holds: Vec<HoldHandle>,
     primary_name: &LeaseName,
@@ -94,7 +94,7 @@ pub(super) async fn join_all(
     }
     let mut ended_holds = results.into_iter().collect::<Result<Vec<_>, _>>()?;
     // Move the primary lease to the front (`false` sorts first), because `merge` keeps the first name.
-    ended_holds.sort_by_key(|hold| (!hold.report.is_place, hold.report.name != *primary_name));
+    ended_holds.sort_by_key(|hold| hold.report.name != *primary_name);
     ended_holds.into_iter().reduce(EndedHold::merge).ok_or_else(|| HoldError::stopped(primary_name.clone()))
 }
 
@@ -120,7 +120,7 @@ impl EndedHold {
 
     /// Returns the error that explains why the work did not complete.
     pub(super) fn into_error(self) -> HoldError {
-        let HoldReport { name, term, .. } = self.report;
+        let HoldReport { name, term } = self.report;
         match term.worker {
             WorkerOutcome::Failed(message) => HoldError::Panicked { name, message },
             _ => self.lost.map_or_else(|| HoldError::stopped(name), HoldError::Lost),
@@ -133,7 +133,7 @@ impl EndedHold {
         work_result: Option<Result<T, SharedError>>,
     ) -> Result<Finished<T>, HoldError> {
         let Some(work_result) = work_result else { return Err(self.into_error()) };
-        let Self { report: HoldReport { name, term, .. }, lost: loss, standings } = self;
+        let Self { report: HoldReport { name, term }, lost: loss, standings } = self;
         let TermReport { fence, release, has_interrupted_actor: interrupted, .. } = *term;
         let lost = loss.map(|loss| loss.cause);
         match work_result {

@@ -1,10 +1,6 @@
 //! Logs a long wait for a lease, and describes the holders that cause it.
 
-use crate::{
-    context::Context,
-    error::SHARERS_HINT,
-    queue::{LeaseChoice, Ticket},
-};
+use crate::{context::Context, queue::Ticket};
 use leasehold_core::{Held, LeaseName, Moment, campaign::Obstacle, store::Sharers};
 use std::time::Duration;
 
@@ -12,8 +8,6 @@ use std::time::Duration;
 const LOG_AFTER: Duration = Duration::from_secs(30);
 /// Replaces [`LOG_AFTER`] for a wait that violates the lock order, and so may be part of a deadlock.
 const OUT_OF_ORDER_LOG_AFTER: Duration = Duration::from_secs(10);
-/// Replaces [`LOG_AFTER`] for the wait of a semaphore's place for the lease of its name, which may be a mistake.
-const PLACE_LOG_AFTER: Duration = Duration::from_secs(1);
 /// The maximum number of sharers (holders of a shared lease) that an error message lists.
 const MAX_NAMED_SHARERS: usize = 5;
 
@@ -29,20 +23,14 @@ pub(super) struct LongWait {
 impl LongWait {
     /// Starts timing a wait. `outer_lease` is held by the work that waits, and sorts after the requested
     /// lease.
-    pub(super) fn new(begun: Moment, choice: &LeaseChoice, outer_lease: Option<Box<LeaseName>>) -> Self {
-        let threshold = if choice.is_for_place {
-            PLACE_LOG_AFTER
-        } else if outer_lease.is_some() {
-            OUT_OF_ORDER_LOG_AFTER
-        } else {
-            LOG_AFTER
-        };
+    pub(super) fn new(begun: Moment, outer_lease: Option<Box<LeaseName>>) -> Self {
+        let threshold = if outer_lease.is_some() { OUT_OF_ORDER_LOG_AFTER } else { LOG_AFTER };
         Self { begun, log_at: Some(begun.after(threshold)), outer_lease }
     }
 
     /// Logs the wait if it has lasted long enough. Waiting for another replica is normal, but a holder on
     /// this replica gets a warning, because the two callers may be waiting for each other.
-    pub(super) fn log_if_due(&mut self, ctx: &Context, choice: &LeaseChoice, ticket: &Ticket) {
+    pub(super) fn log_if_due(&mut self, ctx: &Context, lease: &LeaseName, ticket: &Ticket) {
         let now = ctx.now();
         let is_due = self.log_at.is_some_and(|at| at <= now);
         if !is_due {
@@ -55,22 +43,9 @@ impl LongWait {
             return;
         };
 
-        let lease = &choice.name;
         let waited_s = now.since(self.begun).as_secs();
         let because = if holder.is_shared() { ticket.blocker().map(tracing::field::display) } else { None };
-        if choice.is_for_place {
-            if holder.is_shared() && because.is_none() {
-                // Nothing keeps the caller out. Its request is only slow.
-                self.log_at = Some(now.after(LOG_AFTER));
-                return;
-            }
-            tracing::warn!(
-                target: "leasehold::lease::long_wait",
-                %lease, %holder, %fence, because,
-                "the semaphore waits until the lease with its name is free; if another use of that name is to work beside it, \
-                 rename one of them"
-            );
-        } else if let Some(outer_lease) = &self.outer_lease {
+        if let Some(outer_lease) = &self.outer_lease {
             tracing::warn!(
                 target: "leasehold::lease::long_wait",
                 %lease, %outer_lease, %holder, %fence, waited_s, because,
@@ -80,8 +55,7 @@ impl LongWait {
         } else if holder == ctx.replica {
             tracing::warn!(target: "leasehold::lease::long_wait", %lease, %holder, %fence, waited_s, "still waiting for the lease, which this replica itself holds");
         } else {
-            let hint = holder.is_shared().then_some(SHARERS_HINT);
-            tracing::info!(target: "leasehold::lease::long_wait", %lease, %holder, %fence, waited_s, because, hint, "still waiting for the lease");
+            tracing::info!(target: "leasehold::lease::long_wait", %lease, %holder, %fence, waited_s, because, "still waiting for the lease");
         }
     }
 }
@@ -92,10 +66,10 @@ pub(super) fn describe_sharers(sharers: &Sharers) -> String {
     let mut replicas: Vec<String> = sharers.seats.iter().map(ToString::to_string).collect();
     replicas.dedup();
     if replicas.is_empty() {
-        return format!("it had more sharers than seats, so it ends only by expiry; {SHARERS_HINT}");
+        return "it had more sharers than seats, so it ends only by expiry".to_owned();
     }
     let others = if sharers.has_more || replicas.len() > MAX_NAMED_SHARERS { ", and more" } else { "" };
     let overdue = if sharers.overdue.is_some() { ", which may have crashed" } else { "" };
     replicas.truncate(MAX_NAMED_SHARERS);
-    format!("it is shared by {}{others}{overdue}; {SHARERS_HINT}", replicas.join(", "))
+    format!("it is shared by {}{others}{overdue}", replicas.join(", "))
 }

@@ -3,8 +3,7 @@
 //!
 //! An exclusive hold of one name within an exclusive hold of the same name is only logged, because the inner
 //! call may have a time limit, or its future may outlive the outer work. Asking again for a held lease is an
-//! error if either hold is shared, or if the inner hold has several names. The holder of a semaphore's place shares
-//! the lease of the semaphore's name, but may take further places.
+//! error if either hold is shared, or if the inner hold has several names.
 //!
 //! A task-local list records the *terms*, or periods of holding a lease, under which the current work runs.
 
@@ -49,23 +48,16 @@ impl Nesting {
         self.claims().next().is_some()
     }
 
-    /// Returns whether an enclosing term holds a place of this semaphore.
-    pub(super) fn has_place_of(&self, semaphore: &LeaseName) -> bool {
-        self.claims().any(|claim| claim.place.as_ref().is_some_and(|place| place.semaphore == *semaphore))
-    }
-
-    /// Fails if an enclosing term holds the lease, or shares it for a place.
+    /// Fails if an enclosing term holds the lease.
     pub(super) fn refuse(&self, name: &LeaseName) -> Result<(), ConfigError> {
-        let is_held = self.claim_of(name).is_some() || self.has_place_of(name);
-        if is_held { Err(ConfigError::Nested { name: name.clone() }) } else { Ok(()) }
+        if self.claim_of(name).is_some() { Err(ConfigError::Nested { name: name.clone() }) } else { Ok(()) }
     }
 
     /// Fails if an enclosing term holds the lease, and either hold is shared. Even two sharers would deadlock
     /// if a writer queued between them.
     pub(super) fn refuse_sharing(&self, name: &LeaseName, access: Access) -> Result<(), ConfigError> {
-        let is_shared = access.is_shared()
-            || self.has_place_of(name)
-            || self.claim_of(name).is_some_and(|claim| claim.grant.is_shared());
+        let is_shared =
+            access.is_shared() || self.claim_of(name).is_some_and(|claim| claim.grant.is_shared());
         if is_shared { self.refuse(name) } else { Ok(()) }
     }
 

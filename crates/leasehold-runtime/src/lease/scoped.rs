@@ -133,15 +133,7 @@ impl ScopedTerm {
 
     /// Returns a term that covers all claims. Panics if there are none.
     fn term(&self) -> Term {
-        let term_of = |claims: &[ScopedClaim]| {
-            Term::of_claims(claims.iter().map(|claim| claim.state.clone()).collect(), self.work.clone())
-        };
-        let (first, others) = self.claims.split_at(1);
-        if first[0].state.place.is_some() {
-            // The lease of a semaphore's name only limits the trust. It fences none of the work's resources.
-            return term_of(first).limited_by(&term_of(others));
-        }
-        term_of(&self.claims)
+        Term::of_claims(self.claims.iter().map(|claim| claim.state.clone()).collect(), self.work.clone())
     }
 
     /// Runs the work, and returns its result or its panic. Returns `None` if the term ends first.

@@ -1,9 +1,4 @@
 //! [`Semaphore`], a set of leases of which a caller holds any one.
-//!
-//! To exclude a lock of the same name, a caller also shares the lease of that name, as the members of a group of
-//! shards do. So the store enforces the exclusion, and the lock sends no further request, whichever release it
-//! uses. The place comes first, so that only the holders write to that one lease, and not all waiters. `several`
-//! acquires the two.
 
 use super::{Lease, LeaseGuard, TimeLimit};
 use crate::{
@@ -46,24 +41,6 @@ const LONGEST_SUFFIX: &str = "/place/255";
 /// # Ok(())
 /// # }
 /// ```
-///
-/// # A lock of the same name
-///
-/// A semaphore never works beside a lock, an election or a schedule of its name. A caller that has a place also
-/// holds the lease `NAME` in [shared mode](Lease::shared), and its work runs only while it has both. Readers of
-/// `NAME`, and a group of shards with that name, share that lease too, so they do not exclude the semaphore.
-///
-/// * A lock waits for the holders of places, and later callers of the semaphore wait behind the lock. If a holder
-///   has crashed, the lock waits for a ttl after the others have left, even with a `crash_witness`.
-/// * A caller keeps its place while it waits for `NAME`, and logs a warning after a second. If it gives up, the
-///   error names the holder.
-/// * Work that holds one of the two forms and asks for the other fails with [`ConfigError::Nested`]. Code under a
-///   guard is not recognized. If it asks for a second place while a lock waits for its first, neither is served
-///   until one of them gives up.
-/// * The store's credentials must cover the lease `NAME`, and the limits of [`Lease::shared`] apply. In
-///   particular, all processes with a place write to one entry, which bounds the rate of short holds.
-/// * Observers get the events of both leases. [`HoldError::Lost`] names the one that was lost.
-/// * If your own `LeaseStore` does not support shared holds, callers hold `NAME` alone, one at a time.
 #[derive(Debug)]
 #[must_use = "a place is acquired only once `hold`, `hold_scoped` or `acquire` is called"]
 pub struct Semaphore {
@@ -80,7 +57,7 @@ impl Semaphore {
     /// [`try_once`](Self::try_once).
     ///
     /// Even with a very short wait, the call tries each place that may be free, so it can take longer than
-    /// `at_most`. So can joining the sharers of the semaphore's name. See [`Lease::wait`].
+    /// `at_most`. See [`Lease::wait`].
     ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")]
@@ -98,8 +75,7 @@ impl Semaphore {
         self
     }
 
-    /// Lets the store forget each place, and the lease of the semaphore's name, once it has been unused for `time`.
-    /// See [`Lease::forget_after`].
+    /// Lets the store forget each place once it has been unused for `time`. See [`Lease::forget_after`].
     pub const fn forget_after(mut self, time: Duration) -> Self {
         self.lease.options.forget_after = Some(time);
         self
@@ -110,8 +86,8 @@ impl Semaphore {
         Self { lease: self.lease.for_term(term) }
     }
 
-    /// Asks once for each place, until one is granted. If all are held, or a lock of the semaphore's name is
-    /// held or awaited, the result is [`HoldError::NotAcquired`].
+    /// Asks once for each place, until one is granted. If all are held, the result is
+    /// [`HoldError::NotAcquired`].
     ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")]
@@ -226,8 +202,7 @@ fn build_places(name: &str, limit: u32) -> Result<LeaseChoice, ConfigError> {
     let name = LeaseName::new(name)?;
     let places =
         (0..limit).map(|place| LeaseName::new(format!("{name}/place/{place}"))).collect::<Result<_, _>>()?;
-    let roster = LeaseName::new(format!("{name}/waiters"))?;
-    Ok(LeaseChoice { name, roster, places, is_for_place: false })
+    Ok(LeaseChoice { roster: LeaseName::new(format!("{name}/waiters"))?, places, name })
 }
 
 /// Returns the index of the place that `term` holds. Panics if the term is not that of a semaphore.

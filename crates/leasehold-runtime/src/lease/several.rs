@@ -7,9 +7,6 @@
 //! The leases are acquired one by one in the order of their names, so two callers cannot deadlock with each
 //! other (I30 in `docs/invariants.md`). One pass over the names is a *round*. If a lease is lost while the
 //! round waits for a later one, all are released, and a new round begins if the caller has time left.
-//!
-//! The caller of a semaphore has two leases too: any place, and then a share of the lease with the semaphore's
-//! name. A lock of that name needs no place, so the two do not deadlock.
 
 use super::{
     Lease, TimeLimit, Verbosity,
@@ -23,12 +20,11 @@ use crate::{
     error::{ConfigError, HoldError},
     finished::Finished,
     holding::holder::BY_CALLER,
-    queue::{Access, LeaseChoice},
+    queue::Access,
     term::{ElectedWorker, Term, WorkState},
     worker::{BoxError, SharedError},
 };
-use futures_util::FutureExt;
-use leasehold_core::{Defeat, LeaseName, Moment, StoreErrorKind};
+use leasehold_core::{LeaseName, Moment};
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use tokio::{runtime::Handle, sync::oneshot, task::JoinSet};
 use tracing::Instrument;
@@ -37,19 +33,15 @@ use tracing::Instrument;
 const MAX_NAMES: usize = 64;
 /// The wait for a lease once the caller's time is used up. It is not zero, because zero means `try_once`.
 const MIN_WAIT: Duration = Duration::from_millis(1);
-/// Explains the error of a semaphore's caller that has found a place.
-const NAME_IN_USE: &str = "a semaphore waits for a lock, an election or a schedule of its name; \
-                           if both are to work, rename one of them";
 
 /// Coordinates the holds of all leases that one piece of work needs.
 pub(super) struct MultiHold {
     /// The caller's builder, whose settings apply to every name.
     lease: Lease,
-    /// The name that the caller has given first. The work receives the term of this lease, or of a place if it is
-    /// a semaphore.
+    /// The name that was passed to `Node::lease`. The work receives the term of this lease.
     primary_name: LeaseName,
-    /// All leases, including the primary one, in the order of acquisition.
-    leases: Vec<(LeaseChoice, Access)>,
+    /// All names, including the primary one, in the order of acquisition.
+    names: BTreeMap<LeaseName, Access>,
     /// The leases that the calling task already holds.
     nesting: Nesting,
     verbosity: Verbosity,
@@ -83,62 +75,28 @@ impl From<HoldError> for RoundError {
     }
 }
 
-/// Collects and checks the names of a lock. A repeated name counts once, and exclusive access wins over shared.
-fn leases_of_lock(
-    lease: &Lease,
-    primary_name: &LeaseName,
-    nesting: &Nesting,
-) -> Result<Vec<(LeaseChoice, Access)>, ConfigError> {
-    let mut names = BTreeMap::from([(primary_name.clone(), lease.access)]);
-    for (name, access) in &lease.others {
-        let merged_access = names.entry(name.clone()).or_insert(*access);
-        if !access.is_shared() {
-            *merged_access = Access::Exclusive;
-        }
-    }
-    if names.len() > MAX_NAMES {
-        return Err(ConfigError::TooManyNames { names: names.len(), max: MAX_NAMES });
-    }
-    for (name, access) in &names {
-        lease.options.check_access(name, *access)?;
-        nesting.refuse(name)?;
-    }
-    Ok(names.into_iter().map(|(name, access)| (name.into(), access)).collect())
-}
-
-/// Returns the two leases of a semaphore's caller: any of `places`, and the lease of their name.
-fn leases_of_semaphore(
-    lease: &Lease,
-    places: LeaseChoice,
-    nesting: &Nesting,
-) -> Result<Vec<(LeaseChoice, Access)>, ConfigError> {
-    let access = if nesting.has_place_of(&places.name) {
-        // A lock that waits for the outer work must not hold up the inner work.
-        Access::SharedAtOnce
-    } else {
-        nesting.refuse(&places.name)?;
-        Access::Shared
-    };
-    if !lease.wait.limit().is_zero() {
-        nesting.warn_if_self_deadlock(&places);
-    }
-    let name = LeaseChoice { is_for_place: true, ..places.name.clone().into() };
-    Ok(vec![(places, Access::Exclusive), (name, access)])
-}
-
 impl MultiHold {
-    /// Determines the leases that the caller needs, and checks them.
+    /// Collects and checks the names. A repeated name counts once, and exclusive access wins over shared.
     pub(super) fn new(lease: Lease, verbosity: Verbosity) -> Result<Box<Self>, ConfigError> {
-        let choice = lease.choice.clone()?;
-        let primary_name = choice.name.clone();
+        let primary_name = lease.choice.clone()?.name;
+        let mut names = BTreeMap::from([(primary_name.clone(), lease.access)]);
+        for (name, access) in &lease.others {
+            let merged_access = names.entry(name.clone()).or_insert(*access);
+            if !access.is_shared() {
+                *merged_access = Access::Exclusive;
+            }
+        }
+        if names.len() > MAX_NAMES {
+            return Err(ConfigError::TooManyNames { names: names.len(), max: MAX_NAMES });
+        }
+
         let nesting = Nesting::here(lease.node.context());
-        let leases = if choice.is_semaphore() {
-            leases_of_semaphore(&lease, choice, &nesting)?
-        } else {
-            leases_of_lock(&lease, &primary_name, &nesting)?
-        };
+        for (name, access) in &names {
+            lease.options.check_access(name, *access)?;
+            nesting.refuse(name)?;
+        }
         let started_at = lease.node.context().now();
-        Ok(Box::new(Self { lease, primary_name, leases, nesting, verbosity, started_at, holds: Vec::new() }))
+        Ok(Box::new(Self { lease, primary_name, names, nesting, verbosity, started_at, holds: Vec::new() }))
     }
 
     /// Acquires the leases, and runs the work in its own task.
@@ -154,12 +112,8 @@ impl MultiHold {
         let runtime = ctx.internal_runtime.clone();
         let trace_origin = ctx.traces.caller();
         let hold = Box::pin(self.acquire_and_spawn_work(work)).in_current_span();
-        let mut hold = Box::pin(async move { trace_origin.poll(hold).await });
-        // The first poll takes the position in the queue. Tasks do not start in the order in which they are spawned.
-        if let Some(result) = hold.as_mut().now_or_never() {
-            return result;
-        }
-        spawn_abort_on_drop(&runtime, hold).await.unwrap_or_else(|| Err(HoldError::stopped(name)))
+        let task = spawn_abort_on_drop(&runtime, async move { trace_origin.poll(hold).await });
+        task.await.unwrap_or_else(|| Err(HoldError::stopped(name)))
     }
 
     /// The body of the task that [`Self::spawn`] starts. The work gets a second task, and the hold handles
@@ -225,42 +179,17 @@ impl MultiHold {
                 Ok(term) => return Ok(term),
                 Err(error) => error,
             };
-            let has_asked_for_name =
-                self.leases[..self.holds.len()].iter().any(|(choice, _)| choice.is_for_place);
             // Wait for the releases of the failed round, whatever the cause of the failure.
             let hold_result = self.join().await;
-            let mut error = match round_error {
+            let error = match round_error {
                 RoundError::Start(error) => return Err(*error),
-                RoundError::HoldEnded => hold_result.map_or_else(|error| error, EndedHold::into_error),
+                RoundError::HoldEnded => hold_result?.into_error(),
             };
-            let mut should_retry = matches!(error, HoldError::Lost(_)) && !self.time_left().is_zero();
-            if has_asked_for_name {
-                explain_busy_name(&mut error);
-                should_retry |= self.stop_sharing_if_unsupported(&error);
-            }
+            let should_retry = matches!(error, HoldError::Lost(_)) && !self.time_left().is_zero();
             if !should_retry {
                 return Err(error);
             }
         }
-    }
-
-    /// Lets a semaphore's caller hold the lease of its name alone, if `error` says that the store cannot share it.
-    /// That can happen with a user's own `LeaseStore`. Returns whether the access has changed.
-    fn stop_sharing_if_unsupported(&mut self, error: &HoldError) -> bool {
-        if let HoldError::NotAcquired { name, defeat: Defeat::Store(error), .. } = error
-            && matches!(error.kind(), StoreErrorKind::Config(_))
-            && let Some((_, access)) = self.leases.last_mut()
-            && access.is_shared()
-        {
-            tracing::warn!(
-                target: "leasehold::lease::several",
-                lease = %name, %error,
-                "the callers of the semaphore cannot share the lease of its name, so they work one at a time"
-            );
-            *access = Access::Exclusive;
-            return true;
-        }
-        false
     }
 
     /// Acquires each lease in order. A failure drops the combined term, which makes the holds release the
@@ -273,12 +202,15 @@ impl MultiHold {
             self.lease.owner.worker.clone(),
         ));
         let mut combined_term = ScopedTerm::without_claims(ctx.clone(), work_state.clone());
-        for (choice, access) in &self.leases {
-            let lease = self.single_lease(choice, *access);
-            let verbosity = if choice.is_for_place { Verbosity::Quiet } else { self.verbosity };
+        for (name, access) in &self.names {
+            let lease = self.single_lease(name, *access);
             let (term_tx, mut term_rx) = oneshot::channel();
-            let start =
-                lease.begin(WorkSite::Caller(term_tx), &self.nesting, Some(work_state.clone()), verbosity)?;
+            let start = lease.begin(
+                WorkSite::Caller(term_tx),
+                &self.nesting,
+                Some(work_state.clone()),
+                self.verbosity,
+            )?;
             let mut hold = start.await?;
 
             // Wait for this lease, unless one of the earlier leases ends first.
@@ -305,13 +237,9 @@ impl MultiHold {
     }
 
     /// Returns the builder for the next lease of the round, with the caller's settings.
-    fn single_lease(&self, choice: &LeaseChoice, access: Access) -> Lease {
-        let mut options = self.lease.options.clone();
-        // Only the place has the crash witness, because one crash would end the term of all sharers.
-        options.crash_witness &= !choice.is_for_place;
-        let base = Lease::with(self.lease.node.clone(), choice.name.clone(), options);
+    fn single_lease(&self, name: &LeaseName, access: Access) -> Lease {
+        let base = Lease::with(self.lease.node.clone(), name.clone(), self.lease.options.clone());
         Lease {
-            choice: Ok(choice.clone()),
             owner: self.lease.owner.clone(),
             // Only the first lease waits for a saturated store, because waiting for a later one would tie up
             // the leases already acquired.
@@ -344,16 +272,6 @@ impl MultiHold {
     /// Takes the handles of the current round. Dropping a handle stops its hold.
     pub(super) fn take_holds(&mut self) -> Vec<HoldHandle> {
         std::mem::take(&mut self.holds)
-    }
-}
-
-/// Adds the reason to the error of a semaphore's caller that has found a place, if the name was busy.
-fn explain_busy_name(error: &mut HoldError) {
-    if error.is_busy()
-        && let HoldError::NotAcquired { blockers, .. } = error
-    {
-        let known = blockers.take().map(|known| format!("{known}; ")).unwrap_or_default();
-        *blockers = Some(format!("{known}{NAME_IN_USE}").into());
     }
 }
 

@@ -28,8 +28,6 @@ use std::sync::Arc;
 /// The result of a hold: which lease was held, and how its term ended.
 pub(super) struct HoldReport {
     pub(super) name: LeaseName,
-    /// Whether the lease is a place of a semaphore.
-    pub(super) is_place: bool,
     pub(super) term: Box<TermReport>,
 }
 
@@ -108,7 +106,7 @@ impl HoldTask {
         if is_semaphore {
             self.record_place_left(&name);
         }
-        Ok(HoldReport { name, is_place: is_semaphore, term: report.ok_or(Abandoned::Stopped)? })
+        Ok(HoldReport { name, term: report.ok_or(Abandoned::Stopped)? })
     }
 
     /// Waits for the lease, and reports how that has ended.
@@ -125,7 +123,7 @@ impl HoldTask {
             args.wait,
             args.priority,
             span.as_deref_mut(),
-            LongWait::new(args.options.begun, &args.choice, args.outer_lease.take()),
+            LongWait::new(args.options.begun, args.outer_lease.take()),
         );
         let result = Box::pin(waiting.acquire(&mut self.ticket)).await;
         telemetry.measure_wait(result.as_ref().err());

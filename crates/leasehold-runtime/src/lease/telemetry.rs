@@ -21,8 +21,7 @@ pub(super) struct HoldTelemetry {
     /// Meters do not track a shared hold as a candidate.
     is_shared: bool,
     is_try: bool,
-    /// `None` once the wait has been measured, and without meters. A semaphore's call is measured once, for its
-    /// place.
+    /// `None` once the wait has been measured, and without meters.
     waiting_since: Option<Moment>,
     /// The span of the wait. `None` for `try_once`, for a hold that is not traced, and after the wait.
     pub(super) wait_span: Option<Box<WaitSpan>>,
@@ -48,7 +47,7 @@ impl HoldTelemetry {
             lease: choice.name.clone(),
             is_shared: access.is_shared(),
             is_try: options.patience == Patience::Try,
-            waiting_since: (ctx.is_metered && !choice.is_for_place).then_some(options.begun),
+            waiting_since: ctx.is_metered.then_some(options.begun),
             wait_span,
         }
     }

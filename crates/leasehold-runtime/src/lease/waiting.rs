@@ -208,7 +208,7 @@ impl<'a> Waiting<'a> {
                 Step::Overtime => ticket.on_impatient(),
                 Step::GiveUp => return Ok(QueueOutcome::TimedOut),
             }
-            self.long_wait.log_if_due(&self.inbox.ctx, self.choice, ticket);
+            self.long_wait.log_if_due(&self.inbox.ctx, &self.choice.name, ticket);
         }
     }
 

@@ -20,8 +20,6 @@ pub(crate) struct LeaseChoice {
     /// The name of the roster that lists the waiters.
     pub(crate) roster: LeaseName,
     pub(crate) places: Arc<[LeaseName]>,
-    /// Whether this is the plain lease with a semaphore's name, which the caller needs beside the place that it has.
-    pub(crate) is_for_place: bool,
 }
 
 impl LeaseChoice {
@@ -34,7 +32,7 @@ impl LeaseChoice {
 
 impl From<LeaseName> for LeaseChoice {
     fn from(name: LeaseName) -> Self {
-        Self { roster: name.clone(), places: Arc::new([name.clone()]), name, is_for_place: false }
+        Self { roster: name.clone(), places: Arc::new([name.clone()]), name }
     }
 }
 

@@ -5,7 +5,6 @@
 
 mod callers;
 mod history;
-mod one_name;
 mod rules;
 
 use crate::{MS, SECOND, seeds};

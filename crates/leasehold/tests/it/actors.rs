@@ -35,7 +35,6 @@ mod round_trips;
 mod runtimes;
 mod schedules;
 mod scoped;
-mod semaphore_names;
 mod several;
 mod shards;
 mod sharing;

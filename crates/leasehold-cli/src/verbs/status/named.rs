@@ -57,11 +57,9 @@ pub(super) async fn read(names: &[LeaseName], session: &Session, report: &mut Re
             let waiters = session.request(Verb::Candidates, store.candidates(&roster)).await?;
             report.semaphores.push(semaphores::Row::of(name.as_str(), &places, &waiters));
         }
-        // For a group or a semaphore, show the plain lease of the same name only if it was ever held. The holders
-        // of places share that lease, which is worth a row only if a caller waits for it.
+        // For a group or a semaphore, show the plain lease of the same name only if it was ever held.
         if let Some(record) = report.ok_or_report(record)
             && (!is_composite || record.counter.is_some())
-            && (places.is_empty() || !candidates.is_empty() || !is_or_was_shared(&record))
         {
             warn_of_unknown_shard(&record, session).await;
             rows.push(Row::of(&record, &candidates));
@@ -81,14 +79,6 @@ pub(super) async fn read(names: &[LeaseName], session: &Session, report: &mut Re
 
     seats::read(&mut rows, store).await.map_err(|error| report_store_error(&error))?;
     report.print(rows).await
-}
-
-/// Returns whether sharers hold the lease, or held it last.
-fn is_or_was_shared(record: &LeaseRecord) -> bool {
-    match record.claim() {
-        Some(claim) => claim.replica.is_shared(),
-        None => record.predecessor.ended().is_some_and(|ended| ended.replica.is_shared()),
-    }
 }
 
 /// Looks for the schedule `name` in a listing. A failed listing is treated as empty, so that a user without
@@ -119,16 +109,6 @@ impl Composite {
         let held = places.iter().flatten().filter(|place| place.claim().is_some());
         let held = held.map(|place| place.name.clone()).collect();
         places.iter().any(Result::is_ok).then(|| Self::Semaphore(name.clone(), held))
-    }
-
-    /// Finds the semaphore of this name, if the holders of its places share the lease `name`. For an ordinary lease,
-    /// this takes one read.
-    pub(crate) async fn find_busy_semaphore(name: &LeaseName, session: &Session) -> Option<Self> {
-        if !session.handle.inspect(name).await.ok()?.claim()?.replica.is_shared() {
-            return None;
-        }
-        let composite = Self::find(name, session).await?;
-        matches!(&composite, Self::Semaphore(_, held) if !held.is_empty()).then_some(composite)
     }
 
     /// Returns whether this is a semaphore of which no place is held.

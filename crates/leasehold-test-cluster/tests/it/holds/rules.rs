@@ -30,11 +30,9 @@ pub(super) fn check(history: &History, settings: Settings) -> Result<(), String>
     Ok(())
 }
 
-/// The time for the requests between two terms: the release, the roster, the watch and each place. The holder of a
-/// place also reads the waiters for the semaphore's name and its lease, and joins its sharers.
+/// The time for the requests between two terms: the release, the roster, the watch and each place.
 fn requests(settings: Settings) -> Duration {
-    let for_name = if settings.limit.is_some() { 4 } else { 0 };
-    settings.latency * (5 + settings.places() + for_name) + MS
+    settings.latency * (5 + settings.places()) + MS
 }
 
 /// The time until a node finds that a waiter before it has left.

@@ -53,7 +53,7 @@ async fn the_names_of_every_kind_of_hold_are_forgotten() {
     // The second caller gets the lease in one request with the release of the first.
     let queued = || lease("queued").hold(async |_| sleep(SECOND).await);
     let _ = tokio::try_join!(queued(), queued()).unwrap();
-    assert_eq!(node.store().list("").await.unwrap().len(), 9);
+    assert_eq!(node.store().list("").await.unwrap().len(), 8);
     sleep(2 * minute).await;
     assert_eq!(node.store().list("").await.unwrap(), []);
 }

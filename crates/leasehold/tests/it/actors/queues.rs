@@ -231,9 +231,7 @@ async fn a_distant_waiter_gets_its_turn_beside_a_busy_node() {
             let _callers = keep_busy(&stage, &journal, places, 45 * MS).await;
             stage.faults.everything(&fault);
             let far = journal.call(&stage.node("far").await, places, 1, MS);
-            // The holder of a place also reads the waiters for the name and its lease, and joins its sharers.
-            let requests = if places == 1 { 10 } else { 14 };
-            sleep(requests * request + 400 * MS).await;
+            sleep(10 * request + 400 * MS).await;
             assert!(journal.order().contains(&1), "{fault:?}, {places} places");
             far.await.unwrap();
             sleep(request).await;

@@ -77,20 +77,6 @@ async fn a_new_name_costs_two_round_trips_and_a_used_one_three() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_name_that_a_semaphore_has_used_costs_a_lock_as_much_as_any_used_one() {
-    let stage = far_stage();
-    let other = stage.sound("other").await;
-    round_trips(other.lease("lock")).await;
-    let _ = other.semaphore("semaphore", 2).hold(async |_, _| ()).await.unwrap();
-    for name in ["lock", "semaphore"] {
-        let node = stage.node(name).await;
-        let calls_before = stage.faults.total();
-        let round_trips = round_trips(node.lease(name)).await;
-        assert_eq!((round_trips, stage.faults.total() - calls_before), (3, 4), "{name}");
-    }
-}
-
-#[tokio::test(start_paused = true)]
 async fn a_caller_in_a_loop_never_waits_for_the_roster() {
     let node = far_stage().node("a").await;
     for _ in 0..100 {
@@ -137,15 +123,14 @@ async fn a_turn_among_the_callers_of_a_node_costs_one_round_trip() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_turn_in_a_semaphore_costs_one_request_for_the_place_and_one_join_for_each_round() {
+async fn a_turn_in_a_semaphore_costs_one_round_trip() {
     let stage = far_stage();
     let node = stage.node("a").await;
     let calls = (0..30).map(|_| tokio::spawn(node.semaphore("s", 3).hold(|_, _| sleep(10 * MS))));
     for call in calls.collect::<Vec<_>>() {
         assert_eq!(call.await.unwrap().unwrap().release, Some(Release::Released));
     }
-    // Each place is passed on with its release. The three callers of a round use one seat in the semaphore's name.
-    assert_eq!(stage.faults.count(Verb::Acquire), 3 + 10);
+    assert_eq!(stage.faults.count(Verb::Acquire), 3);
 }
 
 #[tokio::test(start_paused = true)]

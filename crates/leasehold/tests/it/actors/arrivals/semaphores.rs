@@ -24,9 +24,7 @@ async fn a_free_place_or_a_refusal_takes_a_few_requests_however_many_places_are_
         let call = |node: &Node| node.semaphore("s", 80).wait(wait).hold(|_, _| sleep(50 * MS));
         let calls = arrive(&nodes, 20, 2 * SECOND, call).await;
         let requests = store.take_counts().of("request") / calls.len();
-        // A caller that gets a place also reads the waiters for the name, and joins and leaves its sharers.
-        let most = if held == 80 { 8 } else { 8 + 5 };
-        assert!(requests <= most, "{requests} requests for a call: {held} held, {wait:?}");
+        assert!(requests <= 8, "{requests} requests for a call: {held} held, {wait:?}");
         for call in calls {
             match held {
                 80 => assert!(matches!(call, Err(HoldError::NotAcquired { defeat: Defeat::Busy(_), .. }))),

@@ -29,7 +29,7 @@ async fn a_wait_that_runs_out_names_the_sharers_or_the_writer() {
         let _sharer = start(share(&stage.node(id).await), 9 * TTL).await;
     }
     let node = stage.node("w").await;
-    assert!(refusal(node.lease("l").and("k").wait(TTL)).await.contains("fence 1; it is shared by a, b;"));
+    assert!(refusal(node.lease("l").and("k").wait(TTL)).await.ends_with("fence 1; it is shared by a, b"));
     let _writer = start(node.lease("l"), SECOND).await;
     for node in [node, stage.node("c").await] {
         for wait in [Duration::ZERO, MS, TTL] {
