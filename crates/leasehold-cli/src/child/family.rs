@@ -135,11 +135,19 @@ impl Family {
         }
     }
 
+    /// Stops the group at once, for a caller that goes on to [`kill`](Self::kill) the family. This does not block.
+    ///
+    /// The search in `kill` can take long on a crowded host, and the group must not work meanwhile. KILL would do that
+    /// too, but a stray without a mark can be found only while its parent lives.
+    pub(super) fn halt(&self) {
+        self.group.signal(Signal::STOP);
+    }
+
     /// Sends KILL to the family. One call may not be enough, because a member may fork in the meantime.
     pub(super) fn kill(&self) {
-        // The group comes first, because a search can take long on a crowded host.
+        let members = self.search().unwrap_or_default();
         self.group.signal(Signal::KILL);
-        for member in self.search().unwrap_or_default() {
+        for member in members {
             self.signal_stray(member.pid, Signal::KILL);
         }
     }

@@ -18,7 +18,7 @@ use super::{
 use leasehold::store::{BootClock, Clock, backoff::doubled, sync::lock};
 use rustix::{
     io::Errno,
-    process::{Pid, Signal, WaitOptions, WaitStatus, waitpgid, waitpid},
+    process::{Pid, WaitOptions, WaitStatus, waitpgid, waitpid},
 };
 use std::{
     collections::HashMap,
@@ -233,7 +233,7 @@ impl Reaper {
             let reaped = self.shared.reaped.notified();
             if sends_kill {
                 // The group does not wait for the keeper thread, which may be busy.
-                family.group().signal(Signal::KILL);
+                family.halt();
                 search(family, keeper, Family::kill).await;
             }
             // A search is slow, so it is only done once the group is empty, or if it lingers as zombies do.

@@ -208,6 +208,27 @@ fn those_of_a_nested_holder_end_with_the_outer_one() {
     }
 }
 
+/// No search of the family has ended before these kills, so the stray is lost if its parent dies first.
+#[test]
+fn one_that_has_lost_its_mark_is_killed_after_a_short_grace_at_a_lost_lease_and_at_the_deadline() {
+    let script = "env -i prlimit --locks=1000: timeout 100 sh stubborn reset; true";
+    for end in ["stop", "loss", "deadline"] {
+        let store = store();
+        let running = start(&store, "elect job", "--grace=1ms", script);
+        let stray = wait_for_pid(&store, "reset");
+        match end {
+            "stop" => running.signal(Signal::TERM),
+            "loss" => drop(store.ok("release job --force --reason=test")),
+            _ => {
+                let guard = running.guard();
+                store.pause(&running);
+                fs::write(format!("/proc/{}/fd/0", guard.as_raw_pid()), "until 0\n").unwrap();
+            }
+        }
+        eventually(end, || !runs(stray));
+    }
+}
+
 #[test]
 fn one_that_has_lost_its_mark_is_found_by_its_parent_and_one_that_left_the_session_stays() {
     let store = store();
