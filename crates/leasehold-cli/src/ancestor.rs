@@ -10,7 +10,7 @@
 use crate::{child::Order, config, exit::Exit, say, session::Session};
 use leasehold::{
     Fence, LeaseName,
-    store::{Claim, ResourceName, Verb, name::masked_address},
+    store::{Claim, ResourceName, Verb, name::masked_address, semaphore},
 };
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use sha2::{Digest, Sha256};
@@ -163,9 +163,23 @@ pub(crate) async fn warn_of_lock_order(session: &Session, awaited: &LeaseName) {
     }
 }
 
+/// Like [`refuse_held`] for the lease `name`, which an ancestor also blocks with a place of the semaphore `name`.
+pub(crate) async fn refuse_deadlock(
+    session: &Session,
+    name: &LeaseName,
+    conflict_exit_code: u8,
+) -> Result<(), Exit> {
+    let is_place = |lease: &String| semaphore::split(lease).is_some_and(|(semaphore, _)| semaphore == *name);
+    let places = ancestor_locks().into_iter().map(|lock| lock.lease).filter(is_place);
+    for lease in places.filter_map(|place| LeaseName::new(place).ok()).chain([name.clone()]) {
+        refuse_held(session, [lease], conflict_exit_code).await?;
+    }
+    Ok(())
+}
+
 /// Prints an error and fails with `conflict_exit_code` if ancestors hold all of `names`, because waiting
 /// would deadlock. `names` is either one lease, or all permits (*places*) of a semaphore.
-pub(crate) async fn refuse_deadlock(
+pub(crate) async fn refuse_held(
     session: &Session,
     names: impl IntoIterator<Item = LeaseName>,
     conflict_exit_code: u8,

@@ -8,6 +8,7 @@
 //! ├─ sharing      joining, renewing and leaving a shared term
 //! ├─ name_locks   serializes the sharers of one process
 //! ├─ overlap      lets slow renewals of sharers use each other's writes
+//! ├─ semaphores   keeps a semaphore and a lock of one name apart
 //! ├─ prune        removes unused leases when an operator asks for it
 //! ├─ sweep        removes the leases that ask to be forgotten
 //! └─ floor        keeps the tokens of those names rising
@@ -41,6 +42,7 @@ mod messages;
 mod name_locks;
 mod overlap;
 mod prune;
+mod semaphores;
 mod shared_gates;
 mod sharing;
 mod sleepers;

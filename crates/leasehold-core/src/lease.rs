@@ -14,6 +14,7 @@
 
 mod change;
 mod forgetting;
+mod semaphore;
 mod sharing;
 mod text;
 
@@ -28,6 +29,7 @@ use crate::{
     TraceContext, driver::Liveness, format::Format,
 };
 use forgetting::Forget;
+use semaphore::Semaphore;
 use serde::{Deserialize, Serialize};
 use sharing::SharedTerm;
 use std::{sync::Arc, time::Duration};
@@ -59,6 +61,8 @@ pub struct Lease {
     shared: Option<Arc<SharedTerm>>,
     /// Set if the last term has asked that the lease be forgotten after its use.
     forget: Option<Forget>,
+    /// Set if places of a semaphore with this name may be held. No term begins then.
+    semaphore: Option<Semaphore>,
     /// A token that the next term must exceed, because the name may have been forgotten. It is not stored.
     floor: Option<Fence>,
 }
@@ -170,7 +174,8 @@ impl Lease {
             (Owner::Successor(successor), _) => LeaseState::Reserved { successor, remaining },
             (Owner::Nobody | Owner::Holder(_), _) => LeaseState::Vacant,
         };
-        LeaseRecord { name: name.clone(), counter: settled.fence, state, predecessor: settled.predecessor }
+        let counter = if self.is_only_semaphore() { None } else { settled.fence };
+        LeaseRecord { name: name.clone(), counter, state, predecessor: settled.predecessor }
     }
 
     /// Returns the answer to a claim that no longer holds the lease.

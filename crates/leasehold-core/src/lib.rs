@@ -42,6 +42,8 @@ pub mod refusals;
 pub mod resource;
 pub mod schedule;
 #[doc(hidden)]
+pub mod semaphore;
+#[doc(hidden)]
 pub mod sync;
 #[cfg(feature = "files")]
 #[doc(hidden)]

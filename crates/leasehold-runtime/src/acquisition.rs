@@ -24,11 +24,12 @@ use crate::{
 };
 use campaign_trace::CampaignTrace;
 use leasehold_core::{
-    AcquireRequest, AttemptId, Fence, GrantWriter, Granted, LeaseName, Moment, Timing, TraceContext, Writer,
+    Acquire, AcquireRequest, AttemptId, Fence, GrantWriter, Granted, Held, LeaseName, Moment, Timing,
+    TraceContext, Writer,
     campaign::{Action, Campaign, Config, Event, Obstacle, Patience},
 };
 use obstacle_log::ObstacleLog;
-use std::{sync::Arc, time::Duration};
+use std::{num::NonZeroU16, sync::Arc, time::Duration};
 
 /// Which lease an [`Acquisition`] tries to acquire, and how.
 #[derive(Debug, Clone)]
@@ -41,6 +42,8 @@ pub(crate) struct AcquireOptions {
     pub(crate) crash_witness: bool,
     /// How long the store keeps the lease after its use, if not for ever.
     pub(crate) forget_after: Option<Duration>,
+    /// The limit of the semaphore whose place the lease is.
+    pub(crate) limit: Option<NonZeroU16>,
     /// The caller's trace.
     pub(crate) trace: TraceContext,
     /// When the wait for the lease began.
@@ -177,6 +180,13 @@ impl Acquisition {
     /// Passes the store's answer to the campaign, and keeps its trace for [`Self::win`].
     pub(crate) fn on_answer(&mut self, Acquired { sent, answer, trace }: Acquired) -> Vec<Action> {
         self.answer_trace = trace;
+        // A hold has a campaign for each request, and so logs this itself.
+        if let Acquire::Held(held) = &answer
+            && self.campaign_trace.is_some()
+            && !matches!(self.campaign.obstacle(), Some(Obstacle::Held(last)) if last.by == held.by)
+        {
+            warn_of_other_form(&self.options.name, held);
+        }
         self.step(Event::Answered { sent, answer })
     }
 
@@ -216,8 +226,8 @@ impl Acquisition {
         };
         // An election's request takes no room from holds, and may be held back for long.
         let unsent = self.campaign_trace.is_none().then(|| self.ctx.store.admission().count_unsent());
-        let forget_after = self.options.forget_after;
-        let call = AcquireCall { request, mode, within: self.options.timing.trust(), forget_after };
+        let AcquireOptions { forget_after, limit, timing, .. } = self.options;
+        let call = AcquireCall { request, mode, within: timing.trust(), forget_after, limit };
         let has_failed = matches!(self.campaign.obstacle(), Some(Obstacle::Store(_) | Obstacle::Late { .. }));
         StoreClientMsg::Acquire { call, unsent, is_repeat, has_failed, done }
     }
@@ -266,6 +276,17 @@ impl Acquisition {
         self.obstacle_log.end(&self.ctx, &self.options.name);
         obstacle_log::report(&self.ctx, &self.options.name, Some(obstacle));
     }
+}
+
+/// Logs a warning if a waiter for `lease` is kept out by a semaphore or a lock of its name. Returns whether it is.
+pub(crate) fn warn_of_other_form(lease: &LeaseName, held: &Held) -> bool {
+    let Some(form) = held.by.other_form() else { return false };
+    tracing::warn!(
+        target: "leasehold::acquisition",
+        %lease,
+        "waiting until the {form} of this name has no holder; if both are to work, rename one of them"
+    );
+    true
 }
 
 fn campaign_config(ctx: &Context, options: &AcquireOptions, id: AttemptId) -> Config {

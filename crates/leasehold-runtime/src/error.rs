@@ -84,8 +84,8 @@ pub enum ConfigError {
     },
     /// Work requested a lease that it already holds.
     ///
-    /// This error is returned if either hold is shared, or if the inner hold has several names. Otherwise the
-    /// inner hold logs a warning and waits.
+    /// This error is returned if either hold is shared, if the inner hold has several names, or if one of the two
+    /// is a semaphore of that name. Otherwise the inner hold logs a warning and waits.
     #[error(
         "this work already holds lease {name}, and a hold cannot be nested, upgraded or downgraded: \
          end the outer hold first"

@@ -121,8 +121,8 @@ use wait::Wait;
 ///
 /// A lease is not reentrant: work that asks for its own lease waits for itself. Within [`hold`](Self::hold)
 /// and [`hold_scoped`](Self::hold_scoped), this is logged as a warning at once. The inner call instead fails
-/// with [`ConfigError::Nested`] if it uses [`and`](Self::and), or if either hold is [`shared`](Self::shared).
-/// Code under a guard and tasks that the work has spawned count as separate callers, and simply wait.
+/// with [`ConfigError::Nested`] if it uses [`and`](Self::and), if either hold is [`shared`](Self::shared), or if
+/// one of the two is a [`Semaphore`] of that name. Code under a guard and tasks that the work has spawned count as separate callers, and simply wait.
 ///
 /// Long waits are logged to help you find deadlocks:
 ///
@@ -740,7 +740,9 @@ impl Lease {
     fn check_nesting(&self) -> Result<Nesting, ConfigError> {
         let choice = self.choice.as_ref().map_err(Clone::clone)?;
         let nesting = Nesting::here(self.node.context());
-        if !choice.is_semaphore() {
+        if choice.is_semaphore() {
+            nesting.refuse_lease(&choice.name)?;
+        } else {
             nesting.refuse_sharing(&choice.name, self.access)?;
         }
         if !self.wait.limit().is_zero() {
@@ -771,6 +773,7 @@ impl Lease {
             patience: self.wait.patience(begun),
             crash_witness: self.options.crash_witness,
             forget_after: self.options.forget_after,
+            limit: choice.limit(),
             trace: ctx.traces.here(),
             begun,
             lane: Lane::of_hold(self.options.priority, self.wait.limit()),

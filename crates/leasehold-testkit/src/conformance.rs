@@ -67,6 +67,7 @@ mod passing;
 mod predecessor;
 mod promises;
 mod roster;
+mod semaphores;
 mod sharing;
 mod shortcuts;
 mod subject;
@@ -109,7 +110,7 @@ impl Case {
     /// case takes seconds.
     #[must_use]
     pub fn is_timed(&self) -> bool {
-        const TIMED_NAME_PARTS: [&str; 17] = [
+        const TIMED_NAME_PARTS: [&str; 18] = [
             "rule_02_the_counter_outlives",
             "rule_02_forgotten_names",
             "rule_03_renewing_keeps",
@@ -124,6 +125,7 @@ impl Case {
             "sharers_give_the_term",
             "sharers_lose_their_seats",
             "sharers_take_their_ttl",
+            "the_record_of_a_semaphore",
             "a_fraction_of_a_millisecond",
             "a_candidacy_ends_by_withdrawal",
             "pass_over_expired_entries",

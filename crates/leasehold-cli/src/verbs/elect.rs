@@ -63,7 +63,7 @@ pub(super) async fn elect(elect: Elect, common: Common, telemetry: &Observed) ->
     let session =
         Session::open_when_available(common, store_wait, &mut signals).await.map_err(Exit::for_daemon)?;
     if !waiting.try_once {
-        ancestor::refuse_deadlock(&session, [lease_options.name.clone()], waiting.conflict_exit_code).await?;
+        ancestor::refuse_deadlock(&session, &lease_options.name, waiting.conflict_exit_code).await?;
     }
 
     let node = session.node(telemetry).await?;

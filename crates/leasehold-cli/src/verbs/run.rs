@@ -124,10 +124,11 @@ pub(super) async fn run(run: Run, common: Common, telemetry: &Observed) -> Resul
     let exit = match result {
         Ok(Err(HoldError::NotAcquired {
             name,
-            defeat: defeat @ (Defeat::Busy(_) | Defeat::TimedOut { last: Some(Obstacle::Held(_)) }),
+            defeat:
+                ref defeat @ (Defeat::Busy(ref held) | Defeat::TimedOut { last: Some(Obstacle::Held(ref held)) }),
             ..
-        })) if limit.is_some() => {
-            report_full_semaphore(&name, &defeat);
+        })) if limit.is_some() && held.by.other_form().is_none() => {
+            report_full_semaphore(&name, defeat);
             Exit::NotAcquired(waiting.conflict_exit_code)
         }
         Ok(result) => exit_status(&names, result, &waiting, Exit::Lost(lost.lost_exit_code)),
@@ -139,8 +140,8 @@ pub(super) async fn run(run: Run, common: Common, telemetry: &Observed) -> Resul
 
 /// Fails if this run would deadlock with a `leasehold` process among its ancestors.
 ///
-/// - With a `limit`, that happens if the ancestors hold every place of the semaphore `name`.
-/// - Otherwise, it happens if they hold any of `all_names`.
+/// - With a `limit`, that happens if the ancestors hold every place of the semaphore `name`, or the lease `name`.
+/// - Otherwise, it happens if they hold any of `all_names`, or a place of a semaphore with such a name.
 async fn refuse_nested_hold(
     session: &Session,
     name: &LeaseName,
@@ -154,14 +155,15 @@ async fn refuse_nested_hold(
             return Ok(());
         }
         let places = (0..limit).filter_map(|place| place_lease(name, place));
-        return ancestor::refuse_deadlock(session, places, waiting.conflict_exit_code).await;
+        ancestor::refuse_held(session, [name.clone()], waiting.conflict_exit_code).await?;
+        return ancestor::refuse_held(session, places, waiting.conflict_exit_code).await;
     }
 
     // `--try` cannot deadlock, but only an exclusive attempt on a single lease skips the check. A nested
     // sharer, for example, would succeed or fail by chance, depending on whether a writer is waiting.
     if !waiting.try_once || sharing.shared || all_names.len() > 1 {
         for lease_name in all_names {
-            ancestor::refuse_deadlock(session, [lease_name.clone()], waiting.conflict_exit_code).await?;
+            ancestor::refuse_deadlock(session, lease_name, waiting.conflict_exit_code).await?;
         }
     }
     Ok(())
@@ -169,7 +171,7 @@ async fn refuse_nested_hold(
 
 /// Returns the lease of a place, or `None` if its name is too long. The semaphore reports that error itself.
 fn place_lease(semaphore: &LeaseName, place: u32) -> Option<LeaseName> {
-    LeaseName::new(format!("{semaphore}/place/{place}")).ok()
+    leasehold::store::semaphore::place(semaphore, place).ok()
 }
 
 /// Reports that no place was free. With `--try` that is expected, so it is printed only on a terminal.

@@ -13,6 +13,8 @@ fn only_what_an_ancestor_holds_is_not_waited_for() {
         ("run a -- L slot a --at=2026-03-01T02:00Z -- true", 75),
         ("slot a --at=2026-03-01T02:00Z --attempts=1 -- L run b -- L run a -- true", 75),
         ("run a --limit=2 -- L run a --limit=2 -- L run a --limit=2 -- true", 75),
+        ("run a --limit=2 -- L run a -- true", 75),
+        ("run a -- L run a --limit=2 -- true", 75),
         ("run a -- L fence check door #1 -- L fence check door #1 -- true", 75),
         ("run a --shared -- L run a -- true", 75),
         ("run a --shared -- L run a --shared --try -- true", 75),

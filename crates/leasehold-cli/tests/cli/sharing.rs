@@ -27,6 +27,24 @@ fn finish(mut running: Running) {
 }
 
 #[test]
+fn a_lock_and_a_semaphore_of_one_name_wait_for_each_other() {
+    let store = Store::counting();
+    let lock = started(store.run(&[], UNTIL_END_OF_INPUT), "#1");
+    exits(&mut store.run(&["--limit=2", "--wait=1ms"], "echo ran"), 75, "rename one of them");
+    let mut place = Running::with_input(store.run(&["--limit=2"], UNTIL_END_OF_INPUT));
+    place.expect_error("until the lock of this name");
+    finish(lock);
+    place.line();
+
+    exits(&mut store.run(&["--wait=1ms"], "echo ran"), 75, "semaphore");
+    let mut lock = Running::with_input(store.run(&[], UNTIL_END_OF_INPUT));
+    lock.expect_error("until the semaphore of this name");
+    finish(place);
+    lock.line();
+    finish(lock);
+}
+
+#[test]
 fn sharers_run_together_and_wait_in_one_order_with_a_writer_as_status_shows() {
     let store = Store::counting();
     let sharer = |replica| store.run(&["--shared", "--replica", replica], UNTIL_END_OF_INPUT);

@@ -52,7 +52,8 @@ pub struct Granted {
 /// The replica that has the lease, or for which it is reserved.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Held {
-    /// The holder, or the successor that it is reserved for.
+    /// The holder, or the successor that it is reserved for. If a semaphore and a lock have one name, the caller of
+    /// each finds the other here, as `(lock)` or `(semaphore)`, and `fence` is not the holder's.
     pub by: ReplicaId,
     /// The fencing token of the holder, or of the term that named the successor.
     pub fence: Fence,
@@ -60,6 +61,19 @@ pub struct Held {
     pub remaining: Duration,
     /// Whether the lease is reserved for a successor that has not acquired it yet.
     pub reserved: bool,
+}
+
+impl Held {
+    /// How often a waiter asks while its name is held in the other form. No watch reports the end of that.
+    const OTHER_FORM_POLL_INTERVAL: Duration = Duration::from_secs(1);
+
+    /// Returns when a waiter must look at the lease again, if its watch reports nothing.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn check_after(&self) -> Duration {
+        let limit = self.by.other_form().map_or(Duration::MAX, |_| Self::OTHER_FORM_POLL_INTERVAL);
+        self.remaining.min(limit)
+    }
 }
 
 /// The outcome of one renewal.

@@ -115,6 +115,11 @@ impl LeaseCache {
         snapshot
     }
 
+    /// Returns whether a lease was live when it was last seen, however long ago that was.
+    pub(super) fn was_live(&self, name: &LeaseName) -> bool {
+        lock(&self.leases).by_name.get(name).is_some_and(|snapshot| snapshot.liveness.is_live())
+    }
+
     /// Returns the last known fencing token of a lease.
     pub(super) fn fence(&self, name: &LeaseName) -> Option<Fence> {
         lock(&self.leases).by_name.get(name)?.lease.fence

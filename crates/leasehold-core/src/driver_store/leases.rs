@@ -21,6 +21,7 @@ use crate::{
     forget::{self, MANY_NAMES},
     lease::{Decision, Lease, Next, Owner, Raised},
     listing::{Paged, PruneOptions, Pruned},
+    semaphore,
     store::{ShareMode, SharedRecord, Sharers},
 };
 use futures_util::{
@@ -36,7 +37,7 @@ use std::{
 
 /// The maximum number of attempts per change. A conflict means that another client wrote first, so some
 /// client always makes progress.
-const MAX_ATTEMPTS: usize = 64;
+pub(super) const MAX_ATTEMPTS: usize = 64;
 /// How far a new fencing token may be ahead of the clock, in milliseconds, before the grant is
 /// delayed. Tokio's timers are too coarse to enforce a smaller lead.
 const MAX_LEAD_MILLIS: u64 = 4;
@@ -55,7 +56,7 @@ impl Shared {
     }
 
     /// Like [`change`](Self::change), but returns a failure as an error.
-    async fn try_to_change<A>(
+    pub(super) async fn try_to_change<A>(
         &self,
         name: &LeaseName,
         verb: Verb,
@@ -82,6 +83,10 @@ impl Shared {
         let mut is_fresh = false;
 
         for _ in 0..MAX_ATTEMPTS {
+            if verb == Verb::Acquire && snapshot.lease.places() > 0 {
+                snapshot = Box::pin(self.fetch_for_lock(name)).await?;
+                is_fresh = true;
+            }
             let floor_read = self.recover_counter(name, verb, &mut snapshot).await?;
             let (swap, next, answer) = match decide(&snapshot.lease, snapshot.liveness) {
                 Decision::Answer(answer) if is_fresh => return Ok(answer),
@@ -143,7 +148,13 @@ impl Shared {
     }
 
     /// Caches the state that this process has just written. If it has a holder, that is this process.
-    fn cache_write(&self, name: &LeaseName, lease: Arc<Lease>, version: Version, ttl: Option<Duration>) {
+    pub(super) fn cache_write(
+        &self,
+        name: &LeaseName,
+        lease: Arc<Lease>,
+        version: Version,
+        ttl: Option<Duration>,
+    ) {
         let is_held = lease.holder().is_some();
         let liveness = ttl.map_or(Liveness::Expired, Liveness::Live);
         let snapshot = Snapshot::new(lease, Some(version), liveness);
@@ -214,7 +225,7 @@ impl Shared {
     }
 
     /// Returns the floor of a new term's token by the server's clock, or else by [this host's](super::host_clock).
-    fn token_floor(&self) -> Option<Fence> {
+    pub(super) fn token_floor(&self) -> Option<Fence> {
         self.clock_floor().or_else(|| self.host_clock?.floor())
     }
 
@@ -277,6 +288,14 @@ impl Shared {
             // A caller-supplied id happens to look like a sharer's. This refusal asks for a fresh attempt.
             return Err(StoreErrorKind::SpentAttempt.into());
         }
+        match semaphore::limit() {
+            None => self.acquire_lease(request).await,
+            Some(limit) => Box::pin(self.acquire_place(request, limit)).await,
+        }
+    }
+
+    /// Acquires the lease of `request` alone, also if that is a place of a semaphore.
+    pub(super) async fn acquire_lease(&self, request: &AcquireRequest) -> Result<Acquire, DriverError> {
         let request = self.prepare_request(request)?;
         let decide = |lease: &Lease, liveness| lease.acquire(liveness, self.driver.time(), &request);
         let answer = self.try_to_change(&request.name, Verb::Acquire, decide).await?;
@@ -284,6 +303,10 @@ impl Shared {
     }
 
     async fn acquire_new(&self, request: &AcquireRequest) -> Result<Option<Acquire>, DriverError> {
+        // Only `acquire` checks the name of a semaphore.
+        if semaphore::limit().is_some() {
+            return Ok(None);
+        }
         let request = self.prepare_request(request)?;
         let decide = |lease: &Lease, liveness| lease.acquire_new(liveness, self.driver.time(), &request);
         match self.try_to_change(&request.name, Verb::Acquire, decide).await? {
@@ -475,7 +498,9 @@ impl Shared {
         let records = entries.into_iter().filter_map(|(key, entry)| {
             // An entry whose key is not a valid lease name is not a lease.
             let name = LeaseName::from_stored(key.group.clone()).ok()?;
-            Some(self.parse_record(&name, &key, entry.map(Some), Verb::List))
+            let record = self.parse_record(&name, &key, entry.map(Some), Verb::List);
+            // Neither is one that only records a semaphore, and so shows no counter.
+            (!record.as_ref().is_ok_and(|record| record.counter.is_none())).then_some(record)
         });
         records.collect()
     }
@@ -581,7 +606,7 @@ impl LeaseStore for ErasedStore {
     }
 
     fn is_overdue<'a>(&'a self, name: &'a LeaseName) -> BoxFuture<'a, bool> {
-        Box::pin(async move { self.shared.driver.is_overdue(&Key::lease(name)).await })
+        Box::pin(self.shared.is_overdue(name))
     }
 
     fn capabilities(&self) -> &Capabilities {

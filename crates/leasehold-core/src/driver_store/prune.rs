@@ -12,7 +12,7 @@
 //! Where pruning by age is possible, tokens follow the store's clock, and so can be compared with a time. In
 //! the key of a lease or a mark, `group` is the name of the lease.
 
-use super::Shared;
+use super::{Shared, cache::Snapshot};
 use crate::{
     LeaseName, StoreErrorKind, Verb,
     driver::{Collection, Condition, DriverError, Key, Listed, OWN_GROUP, Pages, Swap, Swapped},
@@ -23,7 +23,11 @@ use futures_util::{
     StreamExt, TryStreamExt,
     stream::{self, BoxStream},
 };
-use std::{collections::HashSet, sync::Arc, time::Duration};
+use std::{
+    collections::{HashMap, HashSet},
+    sync::Arc,
+    time::Duration,
+};
 
 /// How many entries one call of the driver removes.
 const REMOVAL_BATCH: usize = 256;
@@ -123,18 +127,20 @@ impl Pruning<'_> {
     async fn remove_leases(&mut self, mut page: Listed, report: &mut Pruned) -> Result<(), DriverError> {
         page.sort_by(|(a, _), (b, _)| a.cmp(b));
         let mut removals = Vec::new();
+        let mut semaphores = HashMap::new();
         for (key, entry) in page {
             // An entry whose key is not a valid lease name is not a lease.
-            if LeaseName::from_stored(key.group.clone()).is_err() {
-                continue;
-            }
+            let Ok(name) = LeaseName::from_stored(key.group.clone()) else { continue };
             let snapshot = entry.and_then(|entry| self.shared.parse_lease(&key, Some(&entry)));
             let Some(snapshot) = self.skip_unreadable(snapshot, report)? else { continue };
             let is_retired = self.retired_prefix.is_some()
                 && snapshot.lease.settled(snapshot.liveness).owner == Owner::Nobody
                 && snapshot.lease.fence.is_none_or(|fence| fence.get() < self.cutoff);
             if is_retired || snapshot.lease.is_unused_since(snapshot.liveness, self.cutoff) {
-                removals.push(Swap::delete(key, snapshot.condition()));
+                removals.push(Swap::delete(key.clone(), snapshot.condition()));
+                if snapshot.lease.places() > 0 {
+                    semaphores.insert(key.group, (name, snapshot));
+                }
             }
         }
 
@@ -152,8 +158,30 @@ impl Pruning<'_> {
                 // `retain` visits the swaps in order, so each is paired with the time for its key.
                 batch.retain(|_| last_uses.next().flatten().is_none_or(|used_at| used_at < self.cutoff));
             }
+            self.spare_held_semaphores(&mut batch, &mut semaphores).await?;
             self.remove(batch, report).await?;
         }
+        Ok(())
+    }
+
+    /// Drops the removals of the `semaphores` that have a holder. A lock of such a name would no longer see it.
+    async fn spare_held_semaphores(
+        &mut self,
+        removals: &mut Vec<Swap>,
+        semaphores: &mut HashMap<Arc<str>, (LeaseName, Snapshot)>,
+    ) -> Result<(), DriverError> {
+        let mut leases = Vec::new();
+        removals.retain(|swap| semaphores.remove(&swap.key.group).map(|lease| leases.push(lease)).is_none());
+        if self.is_dry_run {
+            for (name, snapshot) in leases {
+                if !self.shared.has_held_place(&name, snapshot.lease.places()).await? {
+                    removals.push(Swap::delete(Key::lease(&name), snapshot.condition()));
+                }
+            }
+        } else {
+            removals.extend(self.shared.removals_of_semaphores(leases).await?);
+        }
+        removals.sort_by(|a, b| a.key.cmp(&b.key));
         Ok(())
     }
 

@@ -171,6 +171,10 @@ impl Shared {
         let mut first_conflict: Option<Arc<Lease>> = None;
 
         for _ in 0..MAX_ATTEMPTS {
+            if verb == Verb::Acquire && snapshot.lease.places() > 0 {
+                snapshot = Box::pin(self.fetch_for_lock(name)).await?;
+                is_fresh = true;
+            }
             let floor_read = self.recover_counter(name, verb, &mut snapshot).await?;
             let (mut next, answer) = match decide(&snapshot, first_conflict.as_deref()) {
                 Decision::Write(next, answer) => (next, answer),

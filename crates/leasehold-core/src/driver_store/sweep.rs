@@ -10,10 +10,11 @@
 
 use super::{
     Shared,
+    cache::Snapshot,
     floor::{Floor, NOTICE},
 };
 use crate::{
-    BoxFuture, Fence, StoreErrorKind, Verb,
+    BoxFuture, Fence, LeaseName, StoreErrorKind, Verb,
     driver::{
         Attachment, Collection, Condition, DriverError, Entry, Key, Listed, OWN_GROUP, Swap, Swapped, Write,
         paced,
@@ -182,6 +183,8 @@ impl Costs {
 #[derive(Default)]
 struct Plan {
     swaps: Vec<Swap>,
+    /// The leases that are due, unless their semaphore has a holder.
+    semaphores: Vec<(LeaseName, Snapshot)>,
     /// The highest token that a later sweep may have to forget.
     highest: Option<Fence>,
     /// How many leases go within the shortest time that can be asked for. The others stay.
@@ -222,10 +225,11 @@ impl Sweep<'_> {
                 self.failure = Some(error.clone());
             }
             let listed = leases.len().max(1);
-            let Plan { swaps, highest, going } = self.decide(leases);
+            let Plan { mut swaps, semaphores, highest, going } = self.decide(leases);
             // Each page raises the floor, so that a sweep that is cut short still prepares the next one.
             self.raise_floor(highest).await?;
             self.costs.staying += page_started_at.elapsed().mul_f64(1.0 - going as f64 / listed as f64);
+            swaps.extend(shared.removals_of_semaphores(semaphores).await?);
             has_removed |= !swaps.is_empty();
             for batch in swaps.chunks(BATCH) {
                 self.apply(batch).await?;
@@ -298,6 +302,10 @@ impl Sweep<'_> {
 
             let is_covered = lease.fence <= self.forgotten && is_token_old_in(0);
             match idleness {
+                Idleness::Due if is_covered && lease.places() > 0 => {
+                    let name = LeaseName::from_stored(key.group).ok();
+                    plan.semaphores.extend(name.zip(Snapshot::parse(Some(&entry)).ok()));
+                }
                 Idleness::Due if is_covered => plan.swaps.push(Swap::delete(key, condition_of(Some(&entry)))),
                 Idleness::Undated => plan.swaps.extend(date(key, &entry, now_ms)),
                 Idleness::Due | Idleness::Recent => {}

@@ -58,8 +58,8 @@ impl Lease {
     /// in milliseconds.
     ///
     /// A repetition of the holder's attempt is granted again, under the same fencing token. Any other request
-    /// gets a new token, unless the lease is held or is reserved for another replica, the attempt's term has
-    /// already ended, or the tokens are exhausted.
+    /// gets a new token, unless the lease is held or is reserved for another replica, a semaphore may hold
+    /// places of its name, the attempt's term has already ended, or the tokens are exhausted.
     ///
     /// The answer to a granted request contains no note. If [`Holder::inherited`] is set, the attachment is
     /// the note.
@@ -87,6 +87,9 @@ impl Lease {
             _ => {}
         }
 
+        if let (Some(semaphore), Some(fence)) = (&next.semaphore, next.fence) {
+            return Decision::Answer(Acquire::Held(semaphore.held(fence)));
+        }
         if next.spent.contains(&request.attempt) {
             return Decision::Refuse(StoreErrorKind::SpentAttempt);
         }
@@ -308,12 +311,12 @@ impl Lease {
             note: None,
             shared: None,
             forget: self.forget,
+            semaphore: self.semaphore,
             floor: None,
         }
     }
 
-    /// Builds the decision to write `next`, and adjusts `attachment` to whether a note exists before and
-    /// after.
+    /// Builds the decision to write `next`.
     fn write_decision<A>(
         &self,
         next: Self,
@@ -321,6 +324,11 @@ impl Lease {
         attachment: Attachment,
         answer: A,
     ) -> Decision<A> {
+        Decision::Write(Box::new(self.next(next, ttl, attachment)), answer)
+    }
+
+    /// Builds the change to `next`, and adjusts `attachment` to whether a note exists before and after.
+    pub(super) fn next(&self, next: Self, ttl: Option<Duration>, attachment: Attachment) -> Next {
         let attachment = match attachment {
             // There is no note, so the store need not delete one.
             Attachment::Delete if !self.has_note() => Attachment::Keep,
@@ -328,7 +336,7 @@ impl Lease {
             Attachment::Keep if self.has_note() && !next.has_note() => Attachment::Delete,
             attachment => attachment,
         };
-        Decision::Write(Box::new(Next { lease: next, ttl, attachment }), answer)
+        Next { lease: next, ttl, attachment }
     }
 
     /// Returns whether a note is attached.

@@ -174,3 +174,17 @@ fn an_error_is_stored_as_ascii_and_read_as_it_was_written() {
     assert!(text.is_ascii(), "{text}");
     assert_eq!(Lease::from_text(&text).unwrap().predecessor.failure().unwrap().error.as_deref(), Some(error));
 }
+
+#[test]
+fn the_record_of_a_semaphore_keeps_terms_out_also_after_a_term_of_a_release_that_does_not_know_it() {
+    let opened = Lease::default().open_semaphore(Liveness::Expired, 3, None).lease;
+    assert_eq!(&*opened.to_text(), r#"{"v":1,"fence":1,"semaphore":{"limit":3,"open_at":1}}"#);
+    assert!(opened.is_open_semaphore());
+
+    let mut later = Lease::from_text(r#"{"v":1,"fence":2,"semaphore":{"limit":3,"open_at":1}}"#).unwrap();
+    assert!(!later.is_open_semaphore());
+    let acquire = |lease: &Lease| lease.acquire(Liveness::Expired, None, &request("a"));
+    assert!(matches!(acquire(&later), Decision::Answer(Acquire::Held(_))));
+    later.on_places_read(None);
+    assert!(!expect_write(acquire(&later)).0.lease.to_text().contains("semaphore"));
+}

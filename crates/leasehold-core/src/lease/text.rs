@@ -1,6 +1,6 @@
 //! The stored form of a lease: JSON, so that operators can read it with the store's own tools.
 
-use super::{Forget, Holder, Lease, Owner, sharing::SharedTerm};
+use super::{Forget, Holder, Lease, Owner, Semaphore, sharing::SharedTerm};
 use crate::{AttemptId, Fence, Predecessor, ReplicaId, TraceContext, format::Format};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
@@ -54,6 +54,8 @@ pub(super) struct StoredLease {
     note: Option<Fence>,
     #[serde(default, skip_serializing_if = "is_default")]
     forget: Option<Forget>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    semaphore: Option<Semaphore>,
 }
 
 /// The serialized form of an [`Owner`], with the sharers added to the holder.
@@ -85,7 +87,7 @@ fn is_default<T: Default + PartialEq>(value: &T) -> bool {
 
 impl From<Lease> for StoredLease {
     fn from(
-        Lease { format, fence, owner, predecessor, spent, note, shared, forget, floor: _ }: Lease,
+        Lease { format, fence, owner, predecessor, spent, note, shared, forget, semaphore, floor: _ }: Lease,
     ) -> Self {
         let owner = match owner {
             Owner::Nobody => StoredOwner::Nobody,
@@ -94,12 +96,14 @@ impl From<Lease> for StoredLease {
                 StoredOwner::Holder { replica, attempt, since, crash_witness, trace, inherited, shared }
             }
         };
-        Self { v: format, fence, owner, predecessor, spent, note, forget }
+        Self { v: format, fence, owner, predecessor, spent, note, forget, semaphore }
     }
 }
 
 impl From<StoredLease> for Lease {
-    fn from(StoredLease { v, fence, owner, predecessor, spent, note, forget }: StoredLease) -> Self {
+    fn from(
+        StoredLease { v, fence, owner, predecessor, spent, note, forget, semaphore }: StoredLease,
+    ) -> Self {
         let vacant = Self {
             format: v,
             fence,
@@ -109,6 +113,7 @@ impl From<StoredLease> for Lease {
             note,
             shared: None,
             forget,
+            semaphore,
             floor: None,
         };
         match owner {

@@ -298,7 +298,7 @@ impl Campaign {
             self.store_backoff.reset();
         }
         self.raise_floor(held.fence);
-        let expiry = self.next_check_at(now, held.remaining);
+        let expiry = self.next_check_at(now, held.check_after());
         self.last_obstacle = Some(Obstacle::Held(held.clone()));
         if self.ends_if_held {
             self.give_up(Defeat::Busy(held), actions);

@@ -223,6 +223,9 @@ impl From<std::convert::Infallible> for NameError {
 
 /// The placeholder that is stored as the holder of a lease while it is held in shared mode.
 const SHARED: &str = "(shared)";
+/// The placeholders that a refusal names as the holder, if the name is held in its other form. They are not stored.
+const SEMAPHORE: &str = "(semaphore)";
+const LOCK: &str = "(lock)";
 
 impl ReplicaId {
     /// Returns the placeholder that is recorded as the holder of every shared term.
@@ -237,6 +240,23 @@ impl ReplicaId {
     #[must_use]
     pub fn is_shared(&self) -> bool {
         self.as_str() == SHARED
+    }
+
+    /// Returns the placeholder for the holders of a semaphore's places, which keep a lock of its name out.
+    pub(crate) fn semaphore() -> Self {
+        Self(SEMAPHORE.into())
+    }
+
+    /// Returns the placeholder for the holders of a lease, which keep a semaphore of its name out.
+    pub(crate) fn lock() -> Self {
+        Self(LOCK.into())
+    }
+
+    /// If this is one of those two placeholders, returns the form that holds the name: `semaphore` or `lock`.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn other_form(&self) -> Option<&str> {
+        [SEMAPHORE, LOCK].contains(&self.as_str()).then(|| self.as_str().trim_matches(['(', ')']))
     }
 
     /// Generates an id of the form `<pid>-<8 random hex digits>`, for a process without a configured name.

@@ -422,6 +422,7 @@ impl ElectionBuilder {
         }
 
         let options = AcquireOptions {
+            limit: None,
             lane: Lane::default(),
             name: name.clone(),
             timing: settings.timing,

@@ -1,6 +1,6 @@
 //! Logs a long wait for a lease, and describes the holders that cause it.
 
-use crate::{context::Context, queue::Ticket};
+use crate::{acquisition::warn_of_other_form, context::Context, queue::Ticket};
 use leasehold_core::{Held, LeaseName, Moment, campaign::Obstacle, store::Sharers};
 use std::time::Duration;
 
@@ -8,6 +8,8 @@ use std::time::Duration;
 const LOG_AFTER: Duration = Duration::from_secs(30);
 /// Replaces [`LOG_AFTER`] for a wait that violates the lock order, and so may be part of a deadlock.
 const OUT_OF_ORDER_LOG_AFTER: Duration = Duration::from_secs(10);
+/// Replaces [`LOG_AFTER`] if the name is held in its other form. Shorter waits have that cause in their errors.
+const OTHER_FORM_LOG_AFTER: Duration = Duration::from_secs(1);
 /// The maximum number of sharers (holders of a shared lease) that an error message lists.
 const MAX_NAMED_SHARERS: usize = 5;
 
@@ -26,6 +28,14 @@ impl LongWait {
     pub(super) fn new(begun: Moment, outer_lease: Option<Box<LeaseName>>) -> Self {
         let threshold = if outer_lease.is_some() { OUT_OF_ORDER_LOG_AFTER } else { LOG_AFTER };
         Self { begun, log_at: Some(begun.after(threshold)), outer_lease }
+    }
+
+    /// Logs the wait early if `held` is a semaphore or a lock of the same name, because that is rarely intended.
+    pub(super) fn on_refused(&mut self, now: Moment, lease: &LeaseName, held: &Held) {
+        let is_due = self.log_at.is_some() && now.since(self.begun) >= OTHER_FORM_LOG_AFTER;
+        if is_due && warn_of_other_form(lease, held) {
+            self.log_at = None;
+        }
     }
 
     /// Logs the wait if it has lasted long enough. Waiting for another replica is normal, but a holder on

@@ -3,7 +3,7 @@
 //!
 //! An exclusive hold of one name within an exclusive hold of the same name is only logged, because the inner
 //! call may have a time limit, or its future may outlive the outer work. Asking again for a held lease is an
-//! error if either hold is shared, or if the inner hold has several names.
+//! error if either hold is shared, if the inner hold has several names, or if only one of the two is a semaphore.
 //!
 //! A task-local list records the *terms*, or periods of holding a lease, under which the current work runs.
 
@@ -48,17 +48,28 @@ impl Nesting {
         self.claims().next().is_some()
     }
 
-    /// Fails if an enclosing term holds the lease.
+    /// Fails if an enclosing term holds the lease, or a place of the semaphore with its name.
     pub(super) fn refuse(&self, name: &LeaseName) -> Result<(), ConfigError> {
+        self.refuse_lease(name).and_then(|()| self.refuse_place(name))
+    }
+
+    fn refuse_place(&self, name: &LeaseName) -> Result<(), ConfigError> {
+        let has_place =
+            self.claims().any(|claim| claim.place.as_ref().is_some_and(|place| place.semaphore == *name));
+        if has_place { Err(ConfigError::Nested { name: name.clone() }) } else { Ok(()) }
+    }
+
+    /// Fails if an enclosing term holds the lease.
+    pub(super) fn refuse_lease(&self, name: &LeaseName) -> Result<(), ConfigError> {
         if self.claim_of(name).is_some() { Err(ConfigError::Nested { name: name.clone() }) } else { Ok(()) }
     }
 
-    /// Fails if an enclosing term holds the lease, and either hold is shared. Even two sharers would deadlock
-    /// if a writer queued between them.
+    /// Like [`refuse`](Self::refuse), but allows an exclusive hold within an exclusive hold of the lease. Even two
+    /// sharers would deadlock if a writer queued between them.
     pub(super) fn refuse_sharing(&self, name: &LeaseName, access: Access) -> Result<(), ConfigError> {
         let is_shared =
             access.is_shared() || self.claim_of(name).is_some_and(|claim| claim.grant.is_shared());
-        if is_shared { self.refuse(name) } else { Ok(()) }
+        if is_shared { self.refuse(name) } else { self.refuse_place(name) }
     }
 
     /// Logs a warning if the enclosing terms hold every lease that the caller could get.

@@ -10,7 +10,7 @@ use crate::{
     term::Term,
     worker::WorkResult,
 };
-use leasehold_core::{LeaseName, name::MAX_NAME_BYTES};
+use leasehold_core::{LeaseName, name::MAX_NAME_BYTES, semaphore};
 use std::time::Duration;
 
 /// The longest suffix that is appended to a semaphore's name: that of the last possible place.
@@ -23,7 +23,7 @@ const LONGEST_SUFFIX: &str = "/place/255";
 /// compared. A holder that is paused until its lease has expired may resume while its successor is running,
 /// and so exceed the limit.
 ///
-/// The limit is not stored. If callers pass different limits for the same name, the highest one bounds the
+/// Each caller applies its own limit. If callers pass different limits for the same name, the highest one bounds the
 /// number of holders.
 ///
 /// A semaphore has the timing, the waits and the guards of a [`Lease`], but cannot be shared or combined with
@@ -41,6 +41,20 @@ const LONGEST_SUFFIX: &str = "/place/255";
 /// # Ok(())
 /// # }
 /// ```
+///
+/// # A lock of the same name
+///
+/// A semaphore does not work beside any holder of the lease `NAME`: a lock, a reader, an election or a schedule.
+/// Whichever comes later logs a warning, and asks once a second until the other form has no holder. The two have no
+/// common queue, so a form that is held all the time keeps the other one waiting. Work that holds one form and asks
+/// for the other fails with [`ConfigError::Nested`].
+///
+/// The store records in the entry of `NAME` that places may be held, and each grant of a place reads that entry.
+/// So these cases are not excluded:
+///
+/// * One of the two callers runs version 0.2.0.
+/// * The store's credentials cover the places, but not the lease `NAME`.
+/// * The store has lost that entry, but not the places, and no place has been granted since.
 #[derive(Debug)]
 #[must_use = "a place is acquired only once `hold`, `hold_scoped` or `acquire` is called"]
 pub struct Semaphore {
@@ -200,8 +214,7 @@ fn build_places(name: &str, limit: u32) -> Result<LeaseChoice, ConfigError> {
         return Err(ConfigError::SemaphoreName { bytes: name.len(), max });
     }
     let name = LeaseName::new(name)?;
-    let places =
-        (0..limit).map(|place| LeaseName::new(format!("{name}/place/{place}"))).collect::<Result<_, _>>()?;
+    let places = (0..limit).map(|place| semaphore::place(&name, place)).collect::<Result<_, _>>()?;
     Ok(LeaseChoice { roster: LeaseName::new(format!("{name}/waiters"))?, places, name })
 }
 

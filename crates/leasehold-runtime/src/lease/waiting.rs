@@ -287,6 +287,7 @@ impl<'a> Waiting<'a> {
                 if self.wait.is_impatient() && !is_inconclusive {
                     return Ok(Some(QueueOutcome::Refused(Some(Obstacle::Held(held)))));
                 }
+                self.long_wait.on_refused(self.inbox.ctx.now(), &self.choice.name, &held);
             }
             Ok(Answer::AskAgain) => ticket.on_refused(None),
             Err(Abandoned::Defeat(Defeat::TimedOut { last: None })) => {
@@ -322,6 +323,10 @@ impl<'a> Waiting<'a> {
             match answer {
                 Answer::Granted(win) => return Ok(WonPlace { place, win }),
                 Answer::Held(held) => {
+                    // A lock of the semaphore's name keeps the caller from all places.
+                    if held.by.other_form().is_some() {
+                        places.clear();
+                    }
                     last = Some(Obstacle::Held(held.clone()));
                     self.refusals.insert(place, held);
                 }

@@ -46,8 +46,10 @@ impl Sightings {
     /// Updates the observations from an event of the campaign.
     pub(crate) fn on(&mut self, now: Moment, event: &Event) {
         match event {
-            // A lease that is only reserved for a successor has no holder yet.
-            Event::Answered { answer: Acquire::Held(held), .. } if !held.reserved => {
+            // A lease that is only reserved for a successor has no holder yet, and a semaphore is no predecessor.
+            Event::Answered { answer: Acquire::Held(held), .. }
+                if !held.reserved && held.by.other_form().is_none() =>
+            {
                 self.on_held(now, &held.by, held.fence, held.remaining);
             }
             Event::Observed(record) => {

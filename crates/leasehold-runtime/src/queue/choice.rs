@@ -1,7 +1,7 @@
 //! Describes what a caller waits for: which leases, with which access, and for how long.
 
 use leasehold_core::{LeaseName, Timing};
-use std::{sync::Arc, time::Duration};
+use std::{num::NonZeroU16, sync::Arc, time::Duration};
 
 /// The index of a plain lease in [`LeaseChoice::places`].
 pub(crate) const ONLY_PLACE: usize = 0;
@@ -27,6 +27,11 @@ impl LeaseChoice {
     /// only one.
     pub(crate) fn is_semaphore(&self) -> bool {
         self.places[0] != self.name
+    }
+
+    /// Returns the number of places, if this is a semaphore.
+    pub(crate) fn limit(&self) -> Option<NonZeroU16> {
+        if self.is_semaphore() { NonZeroU16::new(u16::try_from(self.places.len()).ok()?) } else { None }
     }
 }
 

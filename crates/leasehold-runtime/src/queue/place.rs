@@ -201,7 +201,7 @@ impl Place {
         // older term means that the store has lost its counter.
         if self.version == offer.version || version >= self.version {
             self.shared_term = held.by.is_shared().then_some(held.fence);
-            self.set_taken(now, version, held.remaining);
+            self.set_taken(now, version, held.check_after());
         }
     }
 

@@ -117,7 +117,13 @@ impl Lane {
             };
             let end = match hold_result {
                 Ok(Some(result)) => AttemptEnd::Held(result),
-                Ok(None) | Err(HoldError::NotAcquired { defeat: Defeat::Busy(_), .. }) => AttemptEnd::Busy,
+                Ok(None) => AttemptEnd::Busy,
+                // While a semaphore has the name, the lease looks free, so only a back-off can wait for it.
+                Err(HoldError::NotAcquired { defeat: Defeat::Busy(held), .. })
+                    if held.by.other_form().is_none() =>
+                {
+                    AttemptEnd::Busy
+                }
                 Err(error) => AttemptEnd::Failed(error),
             };
             let _ = me.cast(ScheduleMsg::Ended { lane, end });

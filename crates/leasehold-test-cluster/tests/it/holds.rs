@@ -5,6 +5,7 @@
 
 mod callers;
 mod history;
+mod one_name;
 mod rules;
 
 use crate::{MS, SECOND, seeds};

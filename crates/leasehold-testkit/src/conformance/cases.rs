@@ -77,6 +77,8 @@ macro_rules! __leasehold_cases {
             listing::rule_02_leases_that_nobody_uses_go_and_no_fence_comes_again
             forgetting::rule_02_forgotten_names_go_and_return_with_higher_fences
             forgetting::rule_02_pruning_leaves_the_stores_own_entries_alone
+            semaphores::a_semaphore_and_a_lock_of_one_name_exclude_each_other
+            semaphores::the_record_of_a_semaphore_goes_only_with_its_last_holder
             dropped::a_dropped_acquire_was_sent_or_never_asked
             dropped::a_dropped_renewal_leaves_the_claim_alive
             dropped::a_dropped_release_was_sent_or_never_asked

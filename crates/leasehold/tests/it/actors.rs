@@ -35,6 +35,7 @@ mod round_trips;
 mod runtimes;
 mod schedules;
 mod scoped;
+mod semaphore_names;
 mod several;
 mod shards;
 mod sharing;

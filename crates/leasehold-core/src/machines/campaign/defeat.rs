@@ -8,7 +8,7 @@ use std::time::Duration;
 #[non_exhaustive]
 pub enum Defeat {
     /// Another replica holds the lease, and only one attempt was asked for.
-    #[error("replica {} holds it under fence {} for another {:?}", .0.by, .0.fence, .0.remaining)]
+    #[error("{}", describe(.0, &format!(" for another {:?}", .0.remaining)))]
     Busy(Held),
     /// The lease was not won within the time limit.
     #[error("the time limit has passed; {}", .last.as_ref().map_or_else(|| "no answer came".to_owned(), ToString::to_string))]
@@ -40,7 +40,7 @@ impl Defeat {
 #[non_exhaustive]
 pub enum Obstacle {
     /// Another replica held the lease.
-    #[error("replica {} holds it under fence {}", .0.by, .0.fence)]
+    #[error("{}", describe(.0, ""))]
     Held(Held),
     /// The store failed.
     #[error(transparent)]
@@ -62,5 +62,13 @@ impl Obstacle {
             Self::Store(error) => Self::Store(error.with_unknown(true)),
             other => other,
         }
+    }
+}
+
+/// Says who holds a lease. `time_left` is appended to the claim of a replica.
+fn describe(held: &Held, time_left: &str) -> String {
+    match held.by.other_form() {
+        Some(form) => format!("a {form} of that name is held; if both are to work, rename one of them"),
+        None => format!("replica {} holds it under fence {}{time_left}", held.by, held.fence),
     }
 }

@@ -10,9 +10,10 @@ use crate::{
 };
 use futures_util::future::{OptionFuture, join};
 use leasehold_core::{
-    Acquire, AcquireRequest, Fence, Granted, Moment, Renew, Renewal, TraceContext, forget, store::ShareMode,
+    Acquire, AcquireRequest, Fence, Granted, Moment, Renew, Renewal, TraceContext, forget, semaphore,
+    store::ShareMode,
 };
-use std::{pin::pin, sync::Arc, time::Duration};
+use std::{num::NonZeroU16, pin::pin, sync::Arc, time::Duration};
 use tokio::sync::oneshot;
 use tracing::{Instrument, Span};
 
@@ -28,6 +29,8 @@ pub(crate) struct AcquireCall {
     pub(crate) within: Duration,
     /// How long the store keeps the lease after its use, if not for ever.
     pub(crate) forget_after: Option<Duration>,
+    /// The limit of the semaphore whose place the lease is.
+    pub(crate) limit: Option<NonZeroU16>,
 }
 
 /// How a lease is asked for.
@@ -79,8 +82,9 @@ pub(crate) struct Acquired {
 /// Sends the request, and passes the answer to the store client. The answer is `None` if [`AcquireMode::IfNew`]
 /// found a free lease that was held before.
 pub(super) fn run(shared: Arc<Shared>, mut call: AcquireCall, permit: Permit) -> impl Future<Output = ()> {
+    let AcquireCall { forget_after, limit, .. } = call;
     // An `async fn` would keep two copies of `call`.
-    forget::after(call.forget_after, async move {
+    let request = async move {
         let task = AcquireTask::new(&shared, &mut call.request, &call.mode, call.within);
         let acquired = match std::mem::take(&mut call.mode) {
             AcquireMode::Plain | AcquireMode::Candidate { .. } => task.send(Precondition::None, permit).await,
@@ -91,7 +95,8 @@ pub(super) fn run(shared: Arc<Shared>, mut call: AcquireCall, permit: Permit) ->
             }
         };
         task.report(acquired);
-    })
+    };
+    forget::after(forget_after, semaphore::with_limit(limit, request))
 }
 
 /// What must be true of a free lease for an exclusive request to take it.
