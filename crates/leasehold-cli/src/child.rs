@@ -246,8 +246,6 @@ impl Child {
             }
             if let Some(signal) = state.stopped
                 && state.stops != self.stops_seen
-                // The guard stops the group just before it kills it.
-                && !self.guard.has_killed()
             {
                 self.stops_seen = state.stops;
                 let was_continued = self.try_continue(signal);
@@ -314,7 +312,7 @@ impl Child {
             Signal::TSTP if self.ignores_tstp() => {}
             Signal::INT if self.interrupts > 0 => {
                 self.killed_by_interrupt = true;
-                self.family.group().signal(Signal::KILL);
+                self.family.kill_group();
                 let family = self.family.clone();
                 self.keeper.post(move || family.kill());
             }
@@ -541,7 +539,7 @@ impl Drop for Child {
     /// The keeper thread kills the members of other groups, and waits until all are gone. The release of the
     /// lease waits for that thread.
     fn drop(&mut self) {
-        self.family.halt();
+        self.family.kill_group();
         let family = self.family.clone();
         let guard = self.guard.clone();
         let reaper = self.keeper.reaper.clone();

@@ -7,8 +7,8 @@
 //! * The command has a session of its own. That is exact and cheap, and so is used for shards, the jobs of a
 //!   crontab and health checks. Other commands stay in our session, for the terminal and for job control.
 //! * It is in the group, or has the command's [`Mark`].
-//! * Its parent belongs to the family, or it was found by the previous search. This covers most processes
-//!   that have lost the mark, because `sudo` has reset both their limits and their environment.
+//! * Its parent belongs to the family, or did so at the previous search or just before a KILL. This covers most
+//!   processes that have lost the mark, because `sudo` has reset both their limits and their environment.
 //!
 //! A command may run this program again. That one marks its own commands and passes signals on to them, so
 //! they get only KILL from here. Its guard is waited for and never killed, because once the inner program is
@@ -78,12 +78,20 @@ pub(super) struct Family {
     group: Group,
     /// The ids and start times of the members that the previous search has found.
     known: Mutex<HashSet<(Pid, u64)>>,
+    /// The descendants that the command had when its group was killed, until the next search.
+    orphans: Mutex<HashSet<Pid>>,
     was_seen_gone: AtomicBool,
 }
 
 impl Family {
     pub(super) fn new(id: FamilyId) -> Self {
-        Self { id, group: Group::new(id.leader), known: Mutex::default(), was_seen_gone: false.into() }
+        Self {
+            id,
+            group: Group::new(id.leader),
+            known: Mutex::default(),
+            orphans: Mutex::default(),
+            was_seen_gone: false.into(),
+        }
     }
 
     pub(super) const fn id(&self) -> FamilyId {
@@ -135,19 +143,23 @@ impl Family {
         }
     }
 
-    /// Stops the group at once, for a caller that goes on to [`kill`](Self::kill) the family. This does not block.
+    /// Sends KILL to the group, without waiting for a search.
     ///
-    /// The search in `kill` can take long on a crowded host, and the group must not work meanwhile. KILL would do that
-    /// too, but a stray without a mark can be found only while its parent lives.
-    pub(super) fn halt(&self) {
-        self.group.signal(Signal::STOP);
+    /// A stray without a mark can be found only through its parent, which this may kill. So the command's
+    /// descendants are noted first.
+    pub(super) fn kill_group(&self) {
+        // The id of a group that is gone may belong to another process.
+        if self.id.session != self.id.leader.as_raw_pid() && !self.group.is_gone() {
+            lock(&self.orphans).extend(processes::descendants(self.id.leader));
+        }
+        self.group.signal(Signal::KILL);
     }
 
     /// Sends KILL to the family. One call may not be enough, because a member may fork in the meantime.
     pub(super) fn kill(&self) {
-        let members = self.search().unwrap_or_default();
-        self.group.signal(Signal::KILL);
-        for member in members {
+        // The group comes first, because a search can take long on a crowded host.
+        self.kill_group();
+        for member in self.search().unwrap_or_default() {
             self.signal_stray(member.pid, Signal::KILL);
         }
     }
@@ -184,7 +196,10 @@ impl Family {
         }
         // The group is checked first, so that a process that leaves it meanwhile is found as a stray.
         let is_group_gone = self.group.is_gone();
+        let orphans = lock(&self.orphans).clone();
         let mut others = processes::in_session(self.id.session)?;
+        // An id may soon belong to another process. `known` has the start times too.
+        lock(&self.orphans).retain(|pid| !orphans.contains(pid));
 
         let leader = self.id.leader.as_raw_pid();
         let mut known = lock(&self.known);
@@ -192,6 +207,7 @@ impl Family {
             self.id.session == leader
                 || process.mark == Some(self.id.mark)
                 || (process.group == leader && !is_group_gone)
+                || orphans.contains(&process.pid)
                 || known.contains(&(process.pid, process.started_at))
         };
         let mut generation: Vec<_> = others.extract_if(.., is_member).collect();

@@ -1,4 +1,4 @@
-//! Lists the processes of a session from `/proc`. Everything here blocks.
+//! Lists the processes of a session from `/proc`. Everything here blocks, apart from [`descendants`].
 
 use super::mark::Mark;
 use leasehold::store::sync::lock;
@@ -21,6 +21,9 @@ const DEAD: char = 'X';
 
 /// How often a listing is made at most. On a busy host, some process ends during each pass.
 const MAX_PASSES: usize = 3;
+
+/// [`descendants`] ends after this many, because a KILL waits for it.
+const MAX_DESCENDANTS: usize = 256;
 
 /// What `/proc` has shown about a process.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -86,6 +89,26 @@ pub(super) fn session_of(pid: Option<Pid>) -> Option<i32> {
 /// Returns the group of a process. A group outside of our PID namespace is 0.
 pub(super) fn group_of(pid: Pid) -> Option<i32> {
     unistd::getpgid(Some(unistd::Pid::from_raw(pid.as_raw_pid()))).ok().map(unistd::Pid::as_raw)
+}
+
+/// Returns the nearest descendants of a process. The files that this reads wait for no lock of that process. A kernel
+/// without `CONFIG_PROC_CHILDREN` shows none.
+pub(super) fn descendants(ancestor: Pid) -> Vec<Pid> {
+    let mut found = vec![ancestor];
+    let mut next = 0;
+    while let Some(parent) = found.get(next)
+        && found.len() <= MAX_DESCENDANTS
+    {
+        next += 1;
+        let threads =
+            fs::read_dir(format!("/proc/{}/task", parent.as_raw_pid())).into_iter().flatten().flatten();
+        for thread in threads.take(MAX_DESCENDANTS) {
+            let children = fs::read_to_string(thread.path().join("children")).unwrap_or_default();
+            found
+                .extend(children.split_ascii_whitespace().filter_map(|pid| Pid::from_raw(pid.parse().ok()?)));
+        }
+    }
+    found.split_off(1)
 }
 
 /// Returns the processes of a session. The list is empty without a `/proc` of our PID namespace.

@@ -233,7 +233,7 @@ impl Reaper {
             let reaped = self.shared.reaped.notified();
             if sends_kill {
                 // The group does not wait for the keeper thread, which may be busy.
-                family.halt();
+                family.kill_group();
                 search(family, keeper, Family::kill).await;
             }
             // A search is slow, so it is only done once the group is empty, or if it lingers as zombies do.

@@ -63,7 +63,6 @@ pub(super) fn run(scratch: Option<PathBuf>) {
 /// a member may fork in the meantime.
 fn kill(family: &Family) {
     for _ in 0..MAX_CHECKS {
-        family.halt();
         family.kill();
         if family.was_seen_gone() {
             break;
