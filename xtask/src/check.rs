@@ -11,7 +11,7 @@ use crate::step;
 use crate::tools::{self, NO_TOOL, tool};
 
 /// Cheap and frequent failures come first.
-const STEPS: [Step; 12] = [
+const STEPS: [Step; 13] = [
     ("merges", merges),
     ("fmt", fmt),
     ("circles", crate::circles::check),
@@ -24,6 +24,7 @@ const STEPS: [Step; 12] = [
     ("links", links),
     ("snapshots", crate::compat::snapshots),
     ("msvc", crate::cross::msvc),
+    ("guides", crate::guides::check),
 ];
 
 /// Runs the steps named, or all.

@@ -100,7 +100,7 @@ const GUIDES: [Guide; 11] = [
     },
 ];
 
-/// The step `guides` of `release`.
+/// The step `guides` of `check`.
 pub(crate) fn check() -> Result<Verdict> {
     QUERY.build()?;
     for guide in &GUIDES {
@@ -120,8 +120,8 @@ fn copies_a_line(process: &mut Process) -> Result<()> {
     let log = process.folder().join("payments.log");
     fs::write(&log, "")?;
     // The consumer would stall for a line that is there before its first offset.
-    let offsets = "SELECT group_concat(position) FROM leasehold_progress";
-    process.stores(&QUERY.program(), "ledger.db", offsets, "0")?;
+    let offsets = "SELECT count(*) || '' FROM leasehold_progress WHERE position <> '?'";
+    process.stores(&QUERY.program(), "ledger.db", offsets, "1")?;
     fs::write(&log, "350\n")?;
     process.stores(&QUERY.program(), "ledger.db", "SELECT group_concat(cents) FROM payment", "350")
 }

@@ -2,11 +2,11 @@
 //!
 //! | file | what it holds |
 //! |---|---|
-//! | `check` | the gate of every change: unfinished merges, format, imports, shared features, lints, docs, released names, dependencies, book, links, snapshots, types on Windows |
-//! | `release` | the gate of a release: features, macOS, Windows, compatibility, packages, the guides' programs, scenarios, the extended tests, seeded faults |
+//! | `check` | the gate of every change: unfinished merges, format, imports, shared features, lints, docs, released names, dependencies, book, links, snapshots, types on Windows, the guides' programs |
+//! | `release` | the gate of a release: features, macOS, Windows, compatibility, packages, scenarios, the extended tests, seeded faults |
 //! | `gate` | runs the steps of a gate, and prints the summary |
 //! | `circles` | a step of `check`: circles of imports between modules |
-//! | `guides` | a step of `release`: the first program of each guide, built with only its own features, and run |
+//! | `guides` | a step of `check`: the first program of each guide, built with only its own features, and run |
 //! | `manual` | a part of the step `book` of `check`: the links and release numbers that a page for users must not have |
 //! | `notices` | the licences of the dependencies, for the archive and the image |
 //! | `package` | a step of `release`: the packages, used from outside the checkout |
@@ -68,9 +68,9 @@ Usage: cargo xtask <VERB>
   test --extended [ARG…]
                   the tests that only a release needs: mixed fleets, other server versions, slow servers, chaos
   check [STEP…]   what every change must pass beside the tests. Steps, all by default:
-                  merges fmt circles unified clippy rustdoc api deny book links snapshots msvc
+                  merges fmt circles unified clippy rustdoc api deny book links snapshots msvc guides
   release [STEP…] what a release must pass beyond `test` and `check`. Steps, all by default:
-                  quick features macos windows semver package guides scenarios extended postgres faults
+                  quick features macos windows semver package scenarios extended postgres faults
   fix             format, and apply the lint fixes a machine can make
   chaos STORE [--minutes N] [--seed S]
                   kill, pause, cut off, restart, force and hand over at random, and check every invariant over what was

@@ -14,14 +14,13 @@ use crate::{bench, compat, cross, package, servers, windows};
 /// The line of the results with this name has the seed in place of a verdict.
 const FIRST_SEED: &str = "first seed of faults";
 
-const STEPS: [Step; 11] = [
+const STEPS: [Step; 10] = [
     ("quick", quick),
     ("features", features),
     ("macos", cross::macos),
     ("windows", windows::check),
     ("semver", compat::semver),
     ("package", package::run),
-    ("guides", crate::guides::check),
     ("scenarios", bench::check_scenarios),
     ("extended", extended),
     ("postgres", postgres),
