@@ -337,7 +337,7 @@ pub struct Run {
     /// Let up to N commands of this name run at once, 1 to 256.
     ///
     /// Each holds one of the leases NAME/place/0, NAME/place/1, …, and finds its number in LEASEHOLD_PLACE. A run without
-    /// --limit holds the lease NAME itself, and does not count.
+    /// --limit holds the lease NAME itself, so the two kinds wait for each other.
     #[arg(long, value_name = "N", allow_negative_numbers = true)]
     #[arg(value_parser = clap::value_parser!(u32).range(1..=i64::from(leasehold::Semaphore::MAX_LIMIT)))]
     pub limit: Option<u32>,

@@ -39,6 +39,7 @@ fn a_lock_and_a_semaphore_of_one_name_wait_for_each_other() {
     exits(&mut store.run(&["--wait=1ms"], "echo ran"), 75, "semaphore");
     let mut lock = Running::with_input(store.run(&[], UNTIL_END_OF_INPUT));
     lock.expect_error("until the semaphore of this name");
+    assert!(json_lines(&store.ok("status job --json")).iter().any(|row| row["candidates"][0].is_object()));
     finish(place);
     lock.line();
     finish(lock);

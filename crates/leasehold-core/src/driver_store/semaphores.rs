@@ -58,17 +58,17 @@ impl Shared {
         let Acquire::Granted(granted) = &answer else { return Ok(answer) };
         // The claim exists, so after a failure the caller must undo it or repeat the request.
         let unknown = |error: DriverError| error.with_unknown(true);
-        let left = match self.open_semaphore(&name, limit.get()).await {
-            Ok(Some(left)) => left,
+        let refusal = match self.open_semaphore(&name, limit.get()).await {
             Ok(None) => return Ok(answer),
-            // Credentials that are limited to the places must keep working.
-            Err(error) if *error.kind() == StoreErrorKind::Denied => return Ok(answer),
+            Ok(Some(left)) => Ok(held_by_lock(granted.claim.fence, left)),
+            // A repetition would fail too, and keep the place from the callers that have the right.
+            Err(error) if *error.kind() == StoreErrorKind::Denied => Err(error),
             Err(error) => return Err(unknown(error)),
         };
         let unused = ReleaseOptions { unused: true, ..ReleaseOptions::default() };
         let release = |lease: &Lease, liveness| lease.release(liveness, &granted.claim, &unused);
         let _ = self.try_to_change(&request.name, Verb::Release, release).await.map_err(unknown)?;
-        Ok(held_by_lock(granted.claim.fence, left))
+        refusal
     }
 
     /// Makes sure that the record of the semaphore `name` is open for `limit` places. If a lock has the name, returns
@@ -85,7 +85,12 @@ impl Shared {
             }
 
             self.recover_counter(name, Verb::Acquire, &mut snapshot).await?;
-            let mut next = snapshot.lease.open_semaphore(snapshot.liveness, limit, self.token_floor());
+            let mut next = snapshot.lease.open_semaphore(
+                snapshot.liveness,
+                limit,
+                snapshot.version.is_none(),
+                self.token_floor(),
+            );
             // If the name has had a term, that term has decided whether it is forgotten.
             let is_only_semaphore = next.lease.is_only_semaphore();
             let forget_after = if is_only_semaphore { forget::time() } else { snapshot.lease.forget_after() };
@@ -139,7 +144,8 @@ impl Shared {
         mut snapshot: Snapshot,
     ) -> Result<Option<Snapshot>, DriverError> {
         let limit = snapshot.lease.places();
-        if limit == 0 || snapshot.liveness.is_live() {
+        // The successor for whom version 0.2.0 has reserved the lease needs the places too. That term has closed the record.
+        if limit == 0 || (snapshot.liveness.is_live() && snapshot.lease.holder().is_some()) {
             return Ok(Some(snapshot));
         }
         let mut held_for = self.end_dead_places(name, limit).await?;

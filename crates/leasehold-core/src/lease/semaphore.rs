@@ -18,6 +18,9 @@ pub(super) struct Semaphore {
     /// raises the counter, and so closes the semaphore.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     open_at: Option<Fence>,
+    /// The lease's counter, if the semaphore has created the entry. A term or a raise changes that counter.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    created_at: Option<Fence>,
     /// The time until the places that were found held expire.
     #[serde(skip)]
     held_for: Duration,
@@ -43,17 +46,25 @@ impl Lease {
 
     /// Returns whether only a semaphore has used this name. Readers are told that there is no such lease.
     pub(crate) fn is_only_semaphore(&self) -> bool {
-        self.semaphore.is_some() && self.spent.is_empty() && self.holder().is_none()
+        self.semaphore.is_some_and(|semaphore| semaphore.created_at == self.fence)
     }
 
-    /// Returns the state in which `limit` places are open. The lease must not be live. A new entry gets `floor` as
-    /// its counter, because each stored lease has one.
-    pub(crate) fn open_semaphore(&self, liveness: Liveness, limit: u16, floor: Option<Fence>) -> Next {
+    /// Returns the state in which `limit` places are open. The lease must not be live. An entry that `is_new` gets
+    /// `floor` as its counter, because each stored lease has one.
+    pub(crate) fn open_semaphore(
+        &self,
+        liveness: Liveness,
+        limit: u16,
+        is_new: bool,
+        floor: Option<Fence>,
+    ) -> Next {
         let mut next = self.settled(liveness);
         next.fence = next.fence.or(floor.max(self.floor)).or(Some(Fence::FIRST));
         next.floor = None;
         let limit = limit.max(self.places());
-        next.semaphore = Some(Semaphore { limit, open_at: next.fence, held_for: Duration::ZERO });
+        let created_at =
+            if is_new { next.fence } else { self.semaphore.and_then(|semaphore| semaphore.created_at) };
+        next.semaphore = Some(Semaphore { limit, open_at: next.fence, created_at, held_for: Duration::ZERO });
         self.vacant(next)
     }
 

@@ -177,9 +177,11 @@ fn an_error_is_stored_as_ascii_and_read_as_it_was_written() {
 
 #[test]
 fn the_record_of_a_semaphore_keeps_terms_out_also_after_a_term_of_a_release_that_does_not_know_it() {
-    let opened = Lease::default().open_semaphore(Liveness::Expired, 3, None).lease;
-    assert_eq!(&*opened.to_text(), r#"{"v":1,"fence":1,"semaphore":{"limit":3,"open_at":1}}"#);
-    assert!(opened.is_open_semaphore());
+    let opened = Lease::default().open_semaphore(Liveness::Expired, 3, true, None).lease;
+    assert_eq!(&*opened.to_text(), r#"{"v":1,"fence":1,"semaphore":{"limit":3,"open_at":1,"created_at":1}}"#);
+    assert!(opened.is_open_semaphore() && opened.is_only_semaphore());
+    let (raised, _) = expect_write(opened.raise_counter(Liveness::Expired, Fence::new(9).unwrap(), None));
+    assert!(!raised.lease.is_only_semaphore(), "a raised counter is hidden");
 
     let mut later = Lease::from_text(r#"{"v":1,"fence":2,"semaphore":{"limit":3,"open_at":1}}"#).unwrap();
     assert!(!later.is_open_semaphore());

@@ -50,11 +50,9 @@ const LONGEST_SUFFIX: &str = "/place/255";
 /// for the other fails with [`ConfigError::Nested`].
 ///
 /// The store records in the entry of `NAME` that places may be held, and each grant of a place reads that entry.
-/// So these cases are not excluded:
-///
-/// * One of the two callers runs version 0.2.0.
-/// * The store's credentials cover the places, but not the lease `NAME`.
-/// * The store has lost that entry, but not the places, and no place has been granted since.
+/// So the credentials of both forms must cover the lease `NAME` and its places. The two are not kept apart if one of
+/// them runs version 0.2.0. Neither are they if that entry is gone, until the next grant of a place. A failover can
+/// lose the entry, and `prune` and `forget_after` of version 0.2.0 can remove it.
 #[derive(Debug)]
 #[must_use = "a place is acquired only once `hold`, `hold_scoped` or `acquire` is called"]
 pub struct Semaphore {

@@ -59,6 +59,9 @@ pub(super) struct Waiting<'a> {
     refusals: BTreeMap<usize, Held>,
     span: Option<&'a mut WaitSpan>,
     long_wait: LongWait,
+    /// The time before the next event of the queue is read. A lock of a semaphore's name keeps the caller from all
+    /// places, but the queue offers each of them in turn.
+    pause: Duration,
 }
 
 impl<'a> Waiting<'a> {
@@ -72,7 +75,17 @@ impl<'a> Waiting<'a> {
         long_wait: LongWait,
     ) -> Self {
         wait.on_admitted();
-        Self { inbox, choice, options, wait, priority, refusals: BTreeMap::new(), span, long_wait }
+        Self {
+            inbox,
+            choice,
+            options,
+            wait,
+            priority,
+            refusals: BTreeMap::new(),
+            span,
+            long_wait,
+            pause: Duration::ZERO,
+        }
     }
 
     /// Waits in the queue, or asks once for each place if there is no ticket. The ticket is kept only if the
@@ -215,6 +228,15 @@ impl<'a> Waiting<'a> {
     /// Waits for an event of the queue. Returns `None` if the caller is woken for anything else.
     async fn next_queue_event(&mut self, ticket: &Ticket) -> Result<Option<QueueEvent>, Abandoned> {
         let end = self.wait.deadline(self.inbox.ctx.now(), ticket.progress());
+        let pause = std::mem::take(&mut self.pause);
+        if !pause.is_zero() {
+            let pause = end.map_or(pause, |end| pause.min(end.since(self.inbox.ctx.now())));
+            // Boxed, to keep the future of each waiter small.
+            Box::pin(tokio::time::sleep(pause)).await;
+            if end.is_some_and(|end| end <= self.inbox.ctx.now()) {
+                return Ok(None);
+            }
+        }
         let msg = next_unless_stopped(self.inbox, earliest([end, self.long_wait.log_at])).await;
         if let Some(span) = &mut self.span {
             span.on_obstacle(ticket.obstacle().as_ref());
@@ -288,6 +310,9 @@ impl<'a> Waiting<'a> {
                     return Ok(Some(QueueOutcome::Refused(Some(Obstacle::Held(held)))));
                 }
                 self.long_wait.on_refused(self.inbox.ctx.now(), &self.choice.name, &held);
+                if held.by.other_form().is_some() && self.choice.places.len() > 1 {
+                    self.pause = held.check_after();
+                }
             }
             Ok(Answer::AskAgain) => ticket.on_refused(None),
             Err(Abandoned::Defeat(Defeat::TimedOut { last: None })) => {

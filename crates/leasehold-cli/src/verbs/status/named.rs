@@ -57,9 +57,9 @@ pub(super) async fn read(names: &[LeaseName], session: &Session, report: &mut Re
             let waiters = session.request(Verb::Candidates, store.candidates(&roster)).await?;
             report.semaphores.push(semaphores::Row::of(name.as_str(), &places, &waiters));
         }
-        // For a group or a semaphore, show the plain lease of the same name only if it was ever held.
+        // For a group or a semaphore, show the plain lease of the same name only if it was ever held or is awaited.
         if let Some(record) = report.ok_or_report(record)
-            && (!is_composite || record.counter.is_some())
+            && (!is_composite || record.counter.is_some() || !candidates.is_empty())
         {
             warn_of_unknown_shard(&record, session).await;
             rows.push(Row::of(&record, &candidates));

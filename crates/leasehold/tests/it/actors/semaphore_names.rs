@@ -219,3 +219,12 @@ async fn a_running_schedule_backs_off_while_a_semaphore_has_its_name() {
     place.release().await.unwrap();
     tokio::time::timeout(120 * SECOND, ran_rx.recv()).await.unwrap();
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_waiter_behind_a_lock_asks_once_a_second_whatever_its_limit() {
+    let stage = Stage::new();
+    let _lock = stage.node("a").await.lease("l").acquire().await.unwrap();
+    let error = stage.node("b").await.semaphore("l", 256).wait(10 * SECOND).acquire().await.unwrap_err();
+    assert!(error.is_busy(), "{error}");
+    assert!(stage.faults.count(Verb::Acquire) <= 13, "{}", stage.faults.count(Verb::Acquire));
+}
