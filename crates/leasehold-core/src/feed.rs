@@ -12,8 +12,7 @@ pub mod topic;
 #[doc(inline)]
 pub use destination::Destination;
 
-use crate::{FencedError, TraceContext};
-use destination::{Key, Row};
+use crate::TraceContext;
 use std::{error::Error, fmt, future::pending, time::SystemTime};
 
 type BoxError = Box<dyn Error + Send + Sync>;
@@ -114,65 +113,47 @@ pub trait Source: Send + Sync + 'static {
         pending()
     }
 
-    /// Returns whether [`changed`](Self::changed) is sure to tell of the next record, so that polls can be rare.
-    #[doc(hidden)]
+    /// Returns whether [`changed`](Self::changed) is sure to complete for the next record. A quiet consumer then
+    /// makes no early polls, and waits for its whole poll interval. The default is `false`.
     fn will_wake(&self) -> bool {
         false
     }
 
-    /// Is called as the consumer starts, which keeps the result until it ends. The source itself lives longer,
-    /// for the health checks. An error ends the consumer.
-    #[doc(hidden)]
-    fn attach(&self) -> Result<Box<dyn Send>, BoxError> {
-        Ok(Box::new(()))
-    }
-
-    /// Returns why the consumer must neither start nor resume while its row has this position.
-    #[doc(hidden)]
-    fn refuse_position(&self, _position: &str) -> Option<String> {
-        None
-    }
-
-    /// Returns, once, which trimmed records a read has passed over because of an operator's position. It is logged.
-    #[doc(hidden)]
-    fn take_accepted_loss(&self) -> Option<String> {
-        None
-    }
-
-    /// Is [`read`](Self::read) for a source that passes over the records of other partitions.
-    #[doc(hidden)]
+    /// Is the read that a consumer makes. The default calls [`read`](Self::read). Override it if the feed has
+    /// stretches without records, such as trimmed ones, and forward it if you wrap another source.
+    ///
+    /// # Errors
+    /// Like [`read`](Self::read).
     fn read_batch(
         &self,
         after: Option<&str>,
         limit: usize,
     ) -> impl Future<Output = Result<Batch<Self::Value>, BoxError>> + Send {
-        async move { Ok(Batch { records: self.read(after, limit).await?, passed: None, has_more: false }) }
-    }
-
-    /// Is [`Destination::swap`]. A source in the same database can also confirm that it still has the new offset.
-    #[doc(hidden)]
-    fn swap_row<D: Destination>(
-        &self,
-        database: &D,
-        tx: &mut D::Transaction,
-        key: &Key,
-        from: &str,
-        to: &Row,
-    ) -> impl Future<Output = Result<bool, FencedError>> + Send {
-        database.swap(tx, key, from, to)
+        async move { self.read(after, limit).await.map(Batch::new) }
     }
 }
 
 /// What [`Source::read_batch`] has found.
-#[doc(hidden)]
 #[derive(Debug)]
+#[non_exhaustive]
 pub struct Batch<T> {
     /// The next records.
     pub records: Vec<Record<T>>,
-    /// If there is none: a later offset, up to which none will ever come.
+    /// If there is no record: a later [offset](Record::offset), up to which none will ever come. The consumer stores it.
     pub passed: Option<String>,
-    /// Whether records may already wait after `passed`.
+    /// Whether records may already wait after `passed`, so that the consumer reads on without a pause.
     pub has_more: bool,
+    /// Which trimmed records the read has passed over, because an operator's position accepts their loss. The
+    /// consumer logs this text as a warning.
+    pub accepted_loss: Option<String>,
+}
+
+impl<T> Batch<T> {
+    /// Creates a batch that has only these records.
+    #[must_use]
+    pub const fn new(records: Vec<Record<T>>) -> Self {
+        Self { records, passed: None, has_more: false, accepted_loss: None }
+    }
 }
 
 /// One record of a [`Source`].

@@ -87,8 +87,9 @@
 //!
 //! [`leasehold_postgres_locks`] describes when the outcome of a transaction is unknown.
 
+pub(crate) mod client;
 mod column;
-mod database;
+pub(crate) mod database;
 pub(crate) mod holders;
 mod idle;
 pub(crate) mod install;
@@ -99,27 +100,39 @@ pub(crate) mod once;
 mod opened;
 pub(crate) mod outage;
 mod pool;
-pub(crate) mod progress;
+mod progress;
 pub(crate) mod refused;
 mod row_security;
 pub(crate) mod statements;
+mod tokio_client;
 pub(crate) mod topic;
+mod transaction;
 mod trigger;
 pub(crate) mod turns;
 
 pub use column::FenceColumn;
-pub use database::Database;
+pub use database::GenericDatabase;
 pub use install::install_marks;
 #[doc(hidden)]
 pub use install::{install_sql, upgrade_sql};
 pub use marks::{Marks, accept, retire, write};
 pub use once::{OnceError, SlotTransaction, exactly_once};
-pub use opened::{Opened, Transaction};
+pub use opened::GenericOpened;
 pub use refused::{commit, refused, sql_state};
 #[doc(hidden)]
 pub use row_security::may_hide_rows;
 pub use statements::Isolation;
+pub use tokio_client::{Database, Opened};
+pub use transaction::Transaction;
 pub use trigger::FenceTrigger;
+
+// The public types name these, but only this crate uses them.
+#[doc(hidden)]
+pub use {
+    client::{Client, Query, Remedy, StatementError, TextRow},
+    pool::TokioPool,
+    tokio_client::TokioRow,
+};
 
 pub use leasehold_postgres_locks::{CommitError, Identifier, IdentifierError, TableName};
 

@@ -30,33 +30,35 @@
 //! - The feature also builds tokio-postgres. Fence columns, session locks and row claims need that client.
 
 mod abandon;
+mod client;
 mod error;
 mod lock;
 mod once;
 mod opened;
-mod progress;
-mod resource;
+mod probe;
 mod statement;
 mod step;
-mod topic;
 mod transaction;
 mod turns;
 
 pub use crate::postgres::Isolation;
 pub use error::{TransactionError, refused, sql_state};
 pub use leasehold_postgres_locks::{Identifier, Key, TransactionLock};
-pub use opened::{Opened, Transaction};
+pub use opened::Transaction;
+
+#[doc(hidden)]
+pub use client::SqlxPool;
 
 use crate::{
     Retirement, keep,
-    postgres::{SCHEMA, install, refused::Report, retire_sql, statements, turns::Turns},
+    postgres::{GenericDatabase, GenericOpened, install, refused::Report, retire_sql, statements},
 };
 use error::convert;
-use leasehold_core::{FencedError, Mark, Writer, feed::topic::Shared};
+use leasehold_core::{FencedError, Mark, Writer};
 use leasehold_postgres_locks::work::FLUSH;
 use sqlx::{AssertSqlSafe, Executor, PgConnection, PgPool, PgTransaction, Row};
 use statement::statement;
-use std::{error::Error, fmt, sync::Arc, time::Duration};
+use std::error::Error;
 use transaction::{ConnectionGuard, READ_COMMITTED, finish};
 
 /// Runs fenced, exactly-once and locked transactions on a sqlx pool. Clones share the pool.
@@ -66,7 +68,7 @@ use transaction::{ConnectionGuard, READ_COMMITTED, finish};
 /// already sent.
 ///
 /// A topic of this database appends in a `&mut PgConnection`, a `&mut sqlx::Transaction`, or a `&mut` of the fenced
-/// [`Transaction`]. The record is then part of the statement's text, which logs of slow or failed statements show.
+/// [`Transaction`].
 ///
 /// # Examples
 /// <!-- recipe: api-plain-sqlx -->
@@ -82,36 +84,30 @@ use transaction::{ConnectionGuard, READ_COMMITTED, finish};
 /// # Ok(())
 /// # }
 /// ```
-#[derive(Clone)]
-pub struct Database {
-    pool: PgPool,
-    turns: Arc<Turns>,
-    /// The quoted name of the schema.
-    schema: String,
-    /// How long the record of an exactly-once run is kept.
-    retention: Duration,
-    topics: Shared,
-}
+pub type Database = GenericDatabase<SqlxPool>;
+
+/// A [`Database`] that a term has opened. [`GenericOpened`] has its methods and guarantees. Its `begin` outlasts the
+/// pool's `acquire_timeout`.
+///
+/// # Examples
+/// <!-- recipe: api-opened-sqlx -->
+/// ```no_run
+/// # async fn example(pool: sqlx::PgPool, term: leasehold::Term) -> Result<(), leasehold::BoxError> {
+/// let prices = term.open("prices", leasehold::fence::sqlx::Database::new(pool)).await?;
+/// let mut tx = prices.begin().await?;
+/// sqlx::query("UPDATE price SET cents = 350").execute(&mut *tx).await?;
+/// tx.commit().await?;
+/// # Ok(())
+/// # }
+/// ```
+pub type Opened = GenericOpened<SqlxPool>;
 
 impl Database {
     /// Wraps a pool, and uses the marks in the schema `leasehold`.
     #[must_use]
     pub fn new(pool: PgPool) -> Self {
-        Self {
-            turns: turns::of(&pool),
-            pool,
-            schema: SCHEMA.to_owned(),
-            retention: keep::DEFAULT,
-            topics: Shared::default(),
-        }
-    }
-
-    /// Uses the marks, offsets and topics in another schema.
-    #[must_use]
-    pub fn in_schema(mut self, schema: &Identifier) -> Self {
-        self.schema = schema.to_string();
-        self.topics = Shared::default();
-        self
+        let turns = turns::of(&pool);
+        Self::on(turns.clone(), SqlxPool { pool, turns, retention: keep::DEFAULT })
     }
 
     /// Creates the schema, tables and functions that [`Self::write`], [`Self::exactly_once`], consumers and
@@ -124,7 +120,7 @@ impl Database {
     /// # Errors
     /// [`FencedError`] with the server's message. The call can be repeated.
     pub async fn install(&self) -> Result<(), FencedError> {
-        let mut guard = ConnectionGuard::acquire(&self.pool).await.map_err(refused)?;
+        let mut guard = ConnectionGuard::acquire(&self.client.pool).await.map_err(refused)?;
         let mut tx = guard.begin(READ_COMMITTED).await.map_err(refused)?;
         let install_result =
             self.install_in(&mut tx).await.map_err(|error| TransactionError::Work(refused(error)));
@@ -139,7 +135,7 @@ impl Database {
     /// # Errors
     /// [`FencedError`] with the server's message. The call can be repeated.
     pub async fn retire(&self, marks: &Retirement) -> Result<u64, FencedError> {
-        let mut guard = ConnectionGuard::acquire(&self.pool).await.map_err(refused)?;
+        let mut guard = ConnectionGuard::acquire(&self.client.pool).await.map_err(refused)?;
         let mut tx = guard.begin(READ_COMMITTED).await.map_err(refused)?;
 
         let prefix = marks.prefix.as_str();
@@ -188,7 +184,7 @@ impl Database {
     {
         // A term that is over fails here, before anything is sent.
         let (fence, _) = mark.present(&writer)?;
-        let mut guard = ConnectionGuard::acquire(&self.pool).await.map_err(refused)?;
+        let mut guard = ConnectionGuard::acquire(&self.client.pool).await.map_err(refused)?;
         // The first `BEGIN` adopts the statements before it, so a refusal leaves no aborted transaction.
         let begin = format!("{}; BEGIN; COMMIT; BEGIN", statements::raise(&self.schema, mark, fence));
         let mut tx = guard.begin(&begin).await.map_err(|error| convert(error, Report::Writer(&writer)))?;
@@ -224,11 +220,5 @@ impl Database {
         // `tx` may be outside of a transaction, so the query must have no parameters.
         let sql = AssertSqlSafe(statements::present(&self.schema, mark, fence, trusted_for));
         tx.execute(sql).await.map(drop).map_err(|error| convert(error, Report::Writer(&writer)))
-    }
-}
-
-impl fmt::Debug for Database {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Database").field("schema", &self.schema).finish_non_exhaustive()
     }
 }

@@ -89,6 +89,7 @@ impl Win {
             GrantWriter::with_listener(claim, trusted_until, ctx.clock.clone(), ctx.refusal_listener());
         let mut state = ClaimState::new(grant, now, ctx.resource_telemetry.clone());
         state.store = Some(Arc::downgrade(ctx.store.shared()));
+        state.root = Some(ctx.root.clone());
         state.predecessor = predecessor;
         state.inherited = inherited;
         if !state.grant.is_shared() {

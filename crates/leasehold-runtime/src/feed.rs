@@ -16,12 +16,14 @@
 // | `partition` | passes their results to the machine, the health and the telemetry |
 // | `child` | calls the runner from an actor |
 // | `source` | checks what a source returns |
+// | `colocated` | what a topic adds, whose records are beside the offsets |
 // | `stamp` | records whose offset a row is, and how its source is rewound |
 // | `telemetry` | logs, measures and traces |
 //
 // `fitness/stalls` decides whether a stall is this replica's fault.
 
 mod child;
+mod colocated;
 mod consumer;
 mod failure;
 mod handler;
@@ -34,6 +36,7 @@ mod stamp;
 mod telemetry;
 mod transaction;
 
+pub(crate) use colocated::Colocated;
 pub(crate) use failure::{call, catch_panic};
 pub(crate) use runner::{Copier, RoundEnd};
 pub(crate) use settings::{validate_key, validate_offset};
@@ -42,4 +45,4 @@ pub(crate) use stamp::Stamp;
 
 pub use consumer::Consumer;
 pub use handler::Handler;
-pub use leasehold_core::feed::{Destination, Gap, Record, Source};
+pub use leasehold_core::feed::{Batch, Destination, Gap, Record, Source};

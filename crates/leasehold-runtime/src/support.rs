@@ -5,5 +5,6 @@ pub(crate) mod alarm;
 pub(crate) mod early_drop;
 pub(crate) mod mailbox;
 pub(crate) mod reply;
+pub(crate) mod restarted;
 pub(crate) mod seed;
 pub(crate) mod supervision;

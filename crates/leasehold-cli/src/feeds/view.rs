@@ -9,10 +9,7 @@ use leasehold::{
     relay::ParkedKey,
     store::name::masked,
 };
-use leasehold_core::feed::{
-    destination::Cause,
-    relay::{MAX_COUNTED_ROWS, PREFIX},
-};
+use leasehold_core::feed::{destination::Cause, relay::MAX_COUNTED_ROWS, topic::Subscriber};
 use serde::{Serialize, Serializer};
 use std::time::SystemTime;
 
@@ -122,7 +119,7 @@ impl Consumer {
 
     /// Returns the name without the prefix of a relay.
     pub(crate) fn own_name(&self) -> &str {
-        self.name.strip_prefix(PREFIX).unwrap_or(&self.name)
+        Subscriber::of(&self.name).name()
     }
 
     /// Returns whether `lease` is probably the election or the group that runs this consumer, or a shard of that. The

@@ -1,6 +1,6 @@
 //! What relays need of a database. Only our own crates implement this, so it may change.
 //!
-//! A relay is a subscription with one shard, whose name begins with [`PREFIX`]. It has a queue for each key. Each
+//! A relay is a subscription with one shard, whose name begins with [`RELAY_PREFIX`](super::topic::RELAY_PREFIX). It has a queue for each key. Each
 //! method takes that whole name as `consumer`, and has the errors of a [topic](super::topic).
 //!
 //! # Rules
@@ -19,8 +19,6 @@ use super::topic::Log;
 use crate::{FencedError, TraceContext};
 use std::time::{Duration, SystemTime};
 
-/// The beginning of the name of a relay's subscription.
-pub const PREFIX: &str = "relay:";
 /// A round copies at most this many records.
 pub const MAX_COPIED_RECORDS: usize = 500;
 /// A round's calls end with the record that takes their values past this size.

@@ -3,8 +3,12 @@
 //! From each method, [`FencedError::Unknown`] means that another attempt may succeed, and that this one may have
 //! taken effect. Any other error is a mistake, names its remedy, and has changed nothing.
 
+mod refusal;
+mod subscriber;
 mod tables;
 
+pub use refusal::Refusal;
+pub use subscriber::{RELAY_PREFIX, Subscriber};
 pub(super) use tables::lowest_offset;
 pub use tables::{Entry, Tables, not_subscribed, time_of};
 
@@ -14,9 +18,8 @@ use super::{
 };
 use crate::{FencedError, TraceContext, model::nonce};
 use std::{
-    any::Any,
     fmt,
-    sync::{Arc, OnceLock},
+    sync::atomic::{AtomicU64, Ordering},
     time::{Duration, SystemTime},
 };
 
@@ -207,14 +210,26 @@ pub struct Lag {
     pub age: Duration,
 }
 
-/// Holds what the topics of one database share in a process. Clones of the database share it.
-#[derive(Debug, Clone, Default)]
-pub struct Shared(pub Arc<OnceLock<Arc<dyn Any + Send + Sync>>>);
+/// Identifies a database and its clones within this process. The default is a new id.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct DatabaseId(pub u64);
+
+impl Default for DatabaseId {
+    fn default() -> Self {
+        static NEXT: AtomicU64 = AtomicU64::new(0);
+        Self(NEXT.fetch_add(1, Ordering::Relaxed))
+    }
+}
 
 /// A database that has topics. No method needs a term, or keeps a connection between calls.
 pub trait Log: Offsets {
-    /// Returns what the clones of this database share.
-    fn shared(&self) -> &Shared;
+    /// Returns the id that the clones of this database share.
+    fn id(&self) -> DatabaseId;
+
+    /// Returns which rule has refused a change of a subscription or of its queues, if `error` is such a refusal.
+    fn refusal_of(error: &FencedError) -> Option<Refusal> {
+        Refusal::of(error)
+    }
 
     /// Appends in a transaction of its own, and returns the record's id once that has committed.
     fn send(&self, record: NewRecord) -> impl Future<Output = Result<String, FencedError>> + Send;

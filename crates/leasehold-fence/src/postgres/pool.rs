@@ -9,30 +9,29 @@ use leasehold_core::{BoxFuture, FencedError, error::chain};
 use leasehold_postgres_locks::said as describe_error;
 use std::{
     error::Error,
+    fmt,
     pin::pin,
     sync::Arc,
     task::{Context, Waker},
     time::Duration,
 };
 use tokio::{runtime::Handle, task::JoinHandle, time::timeout};
-use tokio_postgres::{
-    Client,
-    types::{ToSql, Type},
-};
+use tokio_postgres::Client;
 
 /// How many callers wait in the pool's own queue. Its size is unknown, and it may check each connection first.
 const TURNS: usize = 16;
 
 type Get<C> = dyn Fn() -> BoxFuture<'static, Result<C, Box<dyn Error + Send + Sync>>> + Send + Sync;
 
-pub(super) struct Pool<C> {
+/// A pool of tokio-postgres whose connections have the type `C`.
+pub struct TokioPool<C> {
     get: Arc<Get<C>>,
     client: fn(&mut C) -> &mut Client,
     pub(super) discard: Option<Arc<dyn Fn(C) + Send + Sync>>,
     pub(super) turns: Arc<Turns>,
 }
 
-impl<C> Clone for Pool<C> {
+impl<C> Clone for TokioPool<C> {
     fn clone(&self) -> Self {
         Self {
             get: self.get.clone(),
@@ -43,7 +42,13 @@ impl<C> Clone for Pool<C> {
     }
 }
 
-impl<C: Send + 'static> Pool<C> {
+impl<C> fmt::Debug for TokioPool<C> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("TokioPool").finish_non_exhaustive()
+    }
+}
+
+impl<C: Send + 'static> TokioPool<C> {
     pub(super) fn new(get: Arc<Get<C>>, client: fn(&mut C) -> &mut Client) -> Self {
         Self { get, client, discard: None, turns: Arc::new(Turns::new(TURNS, View::PoolOnly)) }
     }
@@ -73,7 +78,7 @@ impl<C: Send + 'static> Pool<C> {
     }
 
     /// A pool without a free connection says nothing about the server, so the last contact then counts.
-    pub(super) async fn probe(&self, sql: &str) -> Result<(), FencedError> {
+    pub(super) async fn check(&self, sql: &str) -> Result<(), FencedError> {
         let mut get = pin!(self.get_out_of_turn());
         let connection = match timeout(BUSY_AFTER, &mut get).await {
             Ok(Ok(connection)) => connection,
@@ -107,7 +112,7 @@ impl<C: Send + 'static> Pool<C> {
 
 /// A connection that may be in a transaction. Dropping it rolls that back.
 pub(super) struct Borrowed<C: Send + 'static> {
-    pool: Pool<C>,
+    pool: TokioPool<C>,
     /// Always `Some` until this is consumed.
     connection: Option<C>,
     _loan: Loan,
@@ -127,60 +132,6 @@ impl<C: Send + 'static> Borrowed<C> {
         self.step(sql, ANSWER_TIMEOUT).await.map(Self::give_back)
     }
 
-    /// Like [`Self::run`], and returns the answer. `convert` must make an outage `Unknown`.
-    pub(super) async fn query(
-        mut self,
-        sql: &str,
-        convert: impl FnOnce(tokio_postgres::Error) -> FencedError,
-    ) -> Result<Vec<tokio_postgres::SimpleQueryMessage>, FencedError> {
-        let messages = self.query_within(sql, convert).await?;
-        self.give_back();
-        Ok(messages)
-    }
-
-    /// Like [`Self::query`], for a part of a transaction. After an error, this must be dropped.
-    pub(super) async fn query_within(
-        &mut self,
-        sql: &str,
-        convert: impl FnOnce(tokio_postgres::Error) -> FencedError,
-    ) -> Result<Vec<tokio_postgres::SimpleQueryMessage>, FencedError> {
-        let result = timeout(ANSWER_TIMEOUT, self.client().simple_query(sql)).await;
-        self.on_step(result, ANSWER_TIMEOUT, convert).await
-    }
-
-    /// Like [`Self::query`], for one statement. It is sent with its parameters, so a pooler keeps both on one session.
-    pub(super) async fn query_typed(
-        mut self,
-        sql: &str,
-        parameters: &[(&(dyn ToSql + Sync), Type)],
-        convert: impl FnOnce(tokio_postgres::Error) -> FencedError,
-    ) -> Result<Vec<tokio_postgres::Row>, FencedError> {
-        let result = timeout(ANSWER_TIMEOUT, self.client().query_typed(sql, parameters)).await;
-        let rows = self.on_step(result, ANSWER_TIMEOUT, convert).await?;
-        self.give_back();
-        Ok(rows)
-    }
-
-    /// Like [`Self::query_typed`], in a transaction that the simple query `begin` opens.
-    pub(super) async fn commit_typed(
-        mut self,
-        begin: &str,
-        sql: &str,
-        parameters: &[(&(dyn ToSql + Sync), Type)],
-        convert: impl FnOnce(tokio_postgres::Error) -> FencedError,
-    ) -> Result<Vec<tokio_postgres::Row>, FencedError> {
-        let client = &*self.client();
-        let transaction = async {
-            client.batch_execute(begin).await?;
-            let rows = client.query_typed(sql, parameters).await?;
-            client.batch_execute("COMMIT").await.map(|()| rows)
-        };
-        let result = timeout(ANSWER_TIMEOUT, transaction).await;
-        let rows = self.on_step(result, ANSWER_TIMEOUT, convert).await?;
-        self.give_back();
-        Ok(rows)
-    }
-
     /// Like [`Self::step`], for statements that a server answers at once. Until it has, a pool without a free
     /// connection is no excuse for the probes.
     pub(super) async fn quick_step(self, sql: &str, limit: Duration) -> Result<Self, FencedError> {
@@ -196,7 +147,7 @@ impl<C: Send + 'static> Borrowed<C> {
     }
 
     /// The next attempt should not get the same connection if it is silent, or cannot write.
-    async fn on_step<T>(
+    pub(super) async fn on_step<T>(
         &mut self,
         result: Result<Result<T, tokio_postgres::Error>, tokio::time::error::Elapsed>,
         limit: Duration,
@@ -273,7 +224,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn all_callers_get_their_share_of_an_overloaded_pool() {
         let places = Arc::new(Semaphore::new(2));
-        let pool = Pool::new(
+        let pool = TokioPool::new(
             Arc::new(move || {
                 let place = places.clone().acquire_owned();
                 Box::pin(async { place.await.map_err(Into::into) })
@@ -301,11 +252,11 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn connects_that_hang_are_not_taken_for_a_busy_pool_for_ever() {
-        let pool = Pool::<Client>::new(Arc::new(|| Box::pin(std::future::pending())), |client| client);
+        let pool = TokioPool::<Client>::new(Arc::new(|| Box::pin(std::future::pending())), |client| client);
         pool.turns.set_answering(true);
         pool.turns.on_served();
-        pool.probe("").await.unwrap();
+        pool.check("").await.unwrap();
         sleep(MAX_STATEMENT_WAIT).await;
-        assert!(pool.probe("").await.unwrap_err().is_unknown());
+        assert!(pool.check("").await.unwrap_err().is_unknown());
     }
 }

@@ -1,4 +1,4 @@
-//! Topics in PostgreSQL, for both clients: the statements, and what their answers mean.
+//! Topics in PostgreSQL: the statements, and what their answers mean.
 //!
 //! ```text
 //!  append, in the producer's transaction ──► topic_pending ── look, by any replica ──► topic_record ── read
@@ -11,17 +11,20 @@
 //!
 //! An append has parameters, because clients and servers log the text of a statement. It reads nothing, and takes
 //! no lock that a consumer needs. The statements of a [`relay`] that name keys have parameters too.
+//!
+//! A new statement is a method of the core's `Log`, `Queues` or `Offsets`. It goes here, into [`relay`] or into
+//! [`offsets`], and so serves both clients.
 
-mod client;
-pub(crate) mod decode;
+mod decode;
 pub(crate) mod install;
-pub(crate) mod offsets;
-pub(crate) mod relay;
-
-pub(crate) use decode::TextRow;
+mod offsets;
+mod relay;
 
 use super::{
-    Isolation, progress,
+    Isolation,
+    client::{self, Client, Query, StatementError, TextRow},
+    database::GenericDatabase,
+    progress,
     statements::{SKIP_FLUSH, check_writable},
     trigger::quote_literal,
 };
@@ -29,8 +32,10 @@ use leasehold_core::{
     FencedError,
     feed::{
         destination::Row,
-        relay::PREFIX,
-        topic::{Lag, Look, MAX_TRIM_RECORDS, Offset, Read, Shard, Start},
+        topic::{
+            DatabaseId, Lag, Log, Look, MAX_TRIM_RECORDS, NewRecord, Offset, Read, Refusal, Shard, Start,
+            Subscriber, encode_trace,
+        },
     },
 };
 use leasehold_postgres_locks::work::FLUSH;
@@ -40,99 +45,199 @@ use tokio_postgres::error::SqlState;
 /// Lets the server end a wait for a lock before the client gives up.
 const LIMIT_WAIT: &str = "pg_catalog.set_config('lock_timeout', '15s', true)";
 
-/// The pool of one client.
-pub(crate) trait Server: Sync {
-    type Row: TextRow + Send;
+impl<C: Client> GenericDatabase<C> {
+    /// Is [`Client::query`] with the remedies of topics.
+    async fn request(&self, begin: Option<String>, query: Query) -> Result<Vec<C::Row>, FencedError> {
+        let remedy = |code: Option<&SqlState>| remedy(&self.schema, code);
+        // The box keeps the client's large future out of those of users.
+        Box::pin(self.client.query(begin, query, &remedy)).await
+    }
 
-    /// Returns the quoted name of the schema.
-    fn schema(&self) -> &str;
+    /// Returns the rows of `SELECT {select}`, under these further `settings`. It fails on a standby, whose rows may be
+    /// old.
+    async fn ask(&self, settings: &[&str], select: String) -> Result<Vec<C::Row>, FencedError> {
+        let first = settings.iter().fold(check_writable(), |sql, setting| sql + ", " + setting);
+        // sqlx leaves a connection in a transaction if a user's `begin` is dropped, so the commit is explicit. A late
+        // `BEGIN` adopts the statements before it, and a refusal leaves no aborted transaction.
+        let rows = self.request(None, format!("{first}; SELECT {select}; BEGIN; END").into()).await?;
+        Ok(rows.into_iter().skip(1).collect())
+    }
 
-    /// Runs a simple query that is a whole transaction, and discards a connection that is silent or cannot write.
-    fn query(&self, sql: String) -> impl Future<Output = Result<Vec<Self::Row>, FencedError>> + Send;
+    /// Is [`ask`](Self::ask) for what people and gauges read, and so also works in a read-only session.
+    async fn inspect(&self, select: String) -> Result<Vec<C::Row>, FencedError> {
+        let sql = format!("{}SELECT {select}; BEGIN; END", Isolation::ReadCommitted.as_statement());
+        self.request(None, sql.into()).await
+    }
+
+    /// Calls one of our functions that write, and returns once that is on disk.
+    async fn change(&self, call: String) -> Result<Vec<C::Row>, FencedError> {
+        self.ask(&[FLUSH, LIMIT_WAIT], format!("{}.{call}", self.schema)).await
+    }
+
+    /// Is [`change`](Self::change) for a function that retires a name. Those of revision 1 would succeed without doing
+    /// so. That revision lacks the function that takes the topic's lock here, so the request fails until the schema
+    /// is migrated.
+    async fn retire_name(&self, topic: &str, call: String) -> Result<Vec<C::Row>, FencedError> {
+        self.change(format!("{call} FROM {}.topic_lock_history({})", self.schema, text(topic))).await
+    }
+
+    /// Runs a statement of topics in the transaction of a consumer or a relay.
+    async fn query_in(&self, tx: &mut C::Transaction, query: Query) -> Result<Vec<C::Row>, FencedError> {
+        C::query_in(tx, query).await.map_err(|error: StatementError| {
+            match remedy(&self.schema, error.code.as_ref()) {
+                Some(remedy) => FencedError::failed(format!("{}; {remedy}", error.message)),
+                None => progress::failure(&self.schema, error),
+            }
+        })
+    }
 }
 
-/// Writes the methods of `Log` that need only a [`Server`].
-macro_rules! log_methods {
-    () => {
-        async fn subscribe(
-            &self,
-            name: &str,
-            who: &str,
-            count: u32,
-            start: Start,
-        ) -> Result<(), FencedError> {
-            topic::subscribe(self, name, who, count, start).await
+impl<C: Client> Log for GenericDatabase<C> {
+    fn id(&self) -> DatabaseId {
+        self.id
+    }
+
+    fn refusal_of(error: &FencedError) -> Option<Refusal> {
+        match C::code_of(error)? {
+            SqlState::UNDEFINED_OBJECT => Some(Refusal::NotSubscribed),
+            SqlState::DUPLICATE_OBJECT => Some(Refusal::NameTaken),
+            SqlState::INVALID_PARAMETER_VALUE => Some(Refusal::Invalid),
+            SqlState::NO_DATA_FOUND => Some(Refusal::NoOffset),
+            SqlState::DEPENDENT_OBJECTS_STILL_EXIST => Some(Refusal::RecordsWait),
+            _ => None,
         }
+    }
 
-        async fn count(&self, name: &str, who: &str) -> Result<Option<u32>, FencedError> {
-            topic::count(self, name, who).await
+    async fn send(&self, record: NewRecord) -> Result<String, FencedError> {
+        let mut query = append_query(&self.schema, record);
+        query.sql = format!("{}, {FLUSH} FROM {LIMIT_WAIT}", query.sql);
+        client::value(&self.request(None, query).await?)
+    }
+
+    async fn subscribe(
+        &self,
+        topic: &str,
+        consumer: &str,
+        count: u32,
+        start: Start,
+    ) -> Result<(), FencedError> {
+        let after = if start == Start::First { Some(0) } else { None };
+        // The function would number the whole backlog of a topic that nobody has read, and could outlast its timeout.
+        if after.is_none() && self.count(topic, consumer).await?.is_none() {
+            let topics = [(topic.to_owned(), 0)];
+            while self.look(&topics).await?.iter().any(|look| look.has_more) {}
         }
+        let call = match Subscriber::of(consumer) {
+            Subscriber::Relay(relay) if count == 1 => {
+                format!("subscribe_relay({}, {}, {})", text(topic), text(relay), or_null(after))
+            }
+            _ => format!("subscribe({}, {}, {count}, {})", text(topic), text(consumer), or_null(after)),
+        };
+        self.change(call).await.map(drop)
+    }
 
-        async fn split(&self, name: &str, who: &str, count: u32) -> Result<(), FencedError> {
-            topic::split(self, name, who, count).await
+    async fn count(&self, topic: &str, consumer: &str) -> Result<Option<u32>, FencedError> {
+        let call = format!("{}.topic_shards({}, {})", self.schema, text(topic), text(consumer));
+        self.ask(&[], call).await?.first().map_or(Ok(None), |row| row.optional(0))
+    }
+
+    async fn split(&self, topic: &str, consumer: &str, count: u32) -> Result<(), FencedError> {
+        self.change(format!("split({}, {}, {count})", text(topic), text(consumer))).await.map(drop)
+    }
+
+    async fn rename(&self, topic: &str, consumer: &str, to: &str) -> Result<(), FencedError> {
+        let call = format!("rename({}, {}, {})", text(topic), text(consumer), text(to));
+        self.retire_name(topic, call).await.map(drop)
+    }
+
+    async fn unsubscribe(&self, topic: &str, consumer: &str) -> Result<bool, FencedError> {
+        let call = format!("unsubscribe({}, {})", text(topic), text(consumer));
+        Ok(client::is_true(&self.retire_name(topic, call).await?))
+    }
+
+    async fn revive(&self, topic: &str, consumer: &str) -> Result<bool, FencedError> {
+        Ok(client::is_true(&self.change(format!("revive({}, {})", text(topic), text(consumer))).await?))
+    }
+
+    /// Large values end a transaction of the function early, so a step can take several.
+    async fn trim(&self, topic: &str, age: Duration) -> Result<u64, FencedError> {
+        let age = format!("pg_catalog.make_interval(secs => {})", age.as_secs_f64());
+        let mut left = MAX_TRIM_RECORDS;
+        while left > 0 {
+            match client::value(&self.change(format!("trim({}, {age}, {left})", text(topic))).await?)? {
+                0 => break,
+                deleted => left = left.saturating_sub(deleted),
+            }
         }
+        Ok(MAX_TRIM_RECORDS - left)
+    }
 
-        async fn rename(&self, name: &str, who: &str, to: &str) -> Result<(), FencedError> {
-            topic::rename(self, name, who, to).await
+    async fn look(&self, topics: &[(String, u64)]) -> Result<Vec<Look>, FencedError> {
+        let names: Vec<_> = topics.iter().map(|(name, _)| quote_literal(name)).collect();
+        let heads: Vec<_> = topics.iter().map(|(_, head)| head.to_string()).collect();
+        let select = format!(
+            "{} FROM {}.topic_look(ARRAY[{}]::pg_catalog.text[], '{{{}}}')",
+            decode::LOOK_COLUMNS,
+            self.schema,
+            names.join(", "),
+            heads.join(",")
+        );
+        // A numbering does not wait for the disk. If it is lost, its stamp shows that, and no offset after it survives.
+        self.ask(&[SKIP_FLUSH], select).await?.iter().map(decode::look).collect()
+    }
+
+    async fn number_all(&self, topic: &str) -> Result<u64, FencedError> {
+        let call = format!("{}.topic_number_next({})", self.schema, text(topic));
+        loop {
+            let rows = self.ask(&[SKIP_FLUSH, LIMIT_WAIT], call.clone()).await?;
+            if let Some(head) = rows.first().ok_or_else(client::unexpected)?.optional(0)? {
+                return Ok(head);
+            }
         }
+    }
 
-        async fn unsubscribe(&self, name: &str, who: &str) -> Result<bool, FencedError> {
-            topic::unsubscribe(self, name, who).await
-        }
+    async fn read(&self, shard: &Shard, after: Offset, limit: usize) -> Result<Read, FencedError> {
+        let select = format!(
+            "{} FROM {}.topic_read({}, {}, {}, {}, {}, {})",
+            decode::READ_COLUMNS,
+            self.schema,
+            text(&shard.topic),
+            shard.index,
+            shard.count,
+            after.number,
+            or_null(after.stamp),
+            i64::try_from(limit).unwrap_or(i64::MAX)
+        );
+        decode::read(&self.ask(&[], select).await?)
+    }
 
-        async fn revive(&self, name: &str, who: &str) -> Result<bool, FencedError> {
-            topic::revive(self, name, who).await
-        }
+    async fn advance(
+        &self,
+        tx: &mut C::Transaction,
+        shard: &Shard,
+        offset: Offset,
+        from: &str,
+        to: &Row,
+    ) -> Result<bool, FencedError> {
+        let sql = format!(
+            "{}; SELECT {}.topic_confirm({}, {}, {}, {}, {})",
+            progress::swap(&self.schema, &shard.key(), from, to),
+            self.schema,
+            text(&shard.topic),
+            text(&shard.consumer),
+            shard.count,
+            offset.number,
+            or_null(offset.stamp)
+        );
+        // A swap that finds another position returns no row.
+        let rows = self.query_in(tx, sql.into()).await?;
+        Ok(matches!(&rows[..], [swap, confirmation] if swap.is_true(0) && confirmation.is_true(0)))
+    }
 
-        async fn trim(&self, name: &str, age: Duration) -> Result<u64, FencedError> {
-            topic::trim(self, name, age).await
-        }
-
-        async fn look(&self, topics: &[(String, u64)]) -> Result<Vec<Look>, FencedError> {
-            topic::look(self, topics).await
-        }
-
-        async fn number_all(&self, name: &str) -> Result<u64, FencedError> {
-            topic::number_all(self, name).await
-        }
-
-        async fn read(&self, shard: &Shard, after: Offset, limit: usize) -> Result<Read, FencedError> {
-            topic::read(self, shard, after, limit).await
-        }
-
-        async fn lags(&self) -> Result<Vec<Lag>, FencedError> {
-            topic::lags(self).await
-        }
-    };
-}
-pub(crate) use log_methods;
-
-/// Returns the rows of `SELECT {select}`, under these further `settings`. It fails on a standby, whose rows may be old.
-async fn ask<S: Server>(server: &S, settings: &[&str], select: String) -> Result<Vec<S::Row>, FencedError> {
-    let first = settings.iter().fold(check_writable(), |sql, setting| sql + ", " + setting);
-    // sqlx leaves a connection in a transaction if a user's `begin` is dropped, so the commit is explicit. A late
-    // `BEGIN` adopts the statements before it, and a refusal leaves no aborted transaction.
-    let sql = format!("{first}; SELECT {select}; BEGIN; END");
-    // The box keeps the client's large future out of those of users.
-    let rows = Box::pin(server.query(sql)).await?;
-    Ok(rows.into_iter().skip(1).collect())
-}
-
-/// Is [`ask`] for what people and gauges read, and so also works in a read-only session.
-async fn inspect<S: Server>(server: &S, select: String) -> Result<Vec<S::Row>, FencedError> {
-    let sql = format!("{}SELECT {select}; BEGIN; END", Isolation::ReadCommitted.as_statement());
-    Box::pin(server.query(sql)).await
-}
-
-/// Calls one of our functions that write, and returns once that is on disk.
-async fn change<S: Server>(server: &S, call: String) -> Result<Vec<S::Row>, FencedError> {
-    ask(server, &[FLUSH, LIMIT_WAIT], format!("{}.{call}", server.schema())).await
-}
-
-/// Is [`change`] for a function that retires a name. Those of revision 1 would succeed without doing so. That revision
-/// lacks the function that takes the topic's lock here, so the request fails until the schema is migrated.
-async fn retire<S: Server>(server: &S, topic: &str, call: String) -> Result<Vec<S::Row>, FencedError> {
-    change(server, format!("{call} FROM {}.topic_lock_history({})", server.schema(), text(topic))).await
+    async fn lags(&self) -> Result<Vec<Lag>, FencedError> {
+        let select = format!("{} FROM {}.topic_lags()", decode::LAG_COLUMNS, self.schema);
+        self.inspect(select).await?.iter().map(decode::lag).collect()
+    }
 }
 
 /// Returns a literal of this type. Without its type, a function of the same name in the schema could be preferred.
@@ -144,167 +249,13 @@ fn or_null(value: Option<impl ToString>) -> String {
     value.map_or_else(|| "NULL".to_owned(), |value| value.to_string())
 }
 
-/// Returns the query for the id of a new record. Its parameters are the topic, the key, the value and the trace.
-pub(crate) fn append_query(quoted_schema: &str) -> String {
-    format!("SELECT {quoted_schema}.append($1, $2, $3::pg_catalog.json, $4)::pg_catalog.text")
-}
-
-/// Like [`append_query`], for a transaction of our own.
-pub(crate) fn send_query(quoted_schema: &str) -> String {
-    format!("{}, {FLUSH} FROM {LIMIT_WAIT}", append_query(quoted_schema))
-}
-
-pub(crate) async fn subscribe(
-    server: &impl Server,
-    topic: &str,
-    consumer: &str,
-    shards: u32,
-    start: Start,
-) -> Result<(), FencedError> {
-    let after = if start == Start::First { Some(0) } else { None };
-    // The function would number the whole backlog of a topic that nobody has read, and could outlast its timeout.
-    if after.is_none() && count(server, topic, consumer).await?.is_none() {
-        let topics = [(topic.to_owned(), 0)];
-        while look(server, &topics).await?.iter().any(|look| look.has_more) {}
-    }
-    let call = match consumer.strip_prefix(PREFIX) {
-        Some(relay) if shards == 1 => {
-            format!("subscribe_relay({}, {}, {})", text(topic), text(relay), or_null(after))
-        }
-        _ => format!("subscribe({}, {}, {shards}, {})", text(topic), text(consumer), or_null(after)),
-    };
-    change(server, call).await.map(drop)
-}
-
-pub(crate) async fn count(
-    server: &impl Server,
-    topic: &str,
-    consumer: &str,
-) -> Result<Option<u32>, FencedError> {
-    let call = format!("{}.topic_shards({}, {})", server.schema(), text(topic), text(consumer));
-    ask(server, &[], call).await?.first().map_or(Ok(None), |row| row.optional(0))
-}
-
-pub(crate) async fn split(
-    server: &impl Server,
-    topic: &str,
-    consumer: &str,
-    shards: u32,
-) -> Result<(), FencedError> {
-    change(server, format!("split({}, {}, {shards})", text(topic), text(consumer))).await.map(drop)
-}
-
-pub(crate) async fn rename(
-    server: &impl Server,
-    topic: &str,
-    consumer: &str,
-    to: &str,
-) -> Result<(), FencedError> {
-    retire(server, topic, format!("rename({}, {}, {})", text(topic), text(consumer), text(to)))
-        .await
-        .map(drop)
-}
-
-pub(crate) async fn unsubscribe(
-    server: &impl Server,
-    topic: &str,
-    consumer: &str,
-) -> Result<bool, FencedError> {
-    let rows = retire(server, topic, format!("unsubscribe({}, {})", text(topic), text(consumer))).await?;
-    Ok(rows.first().is_some_and(|row| row.is_true(0)))
-}
-
-pub(crate) async fn revive(server: &impl Server, topic: &str, consumer: &str) -> Result<bool, FencedError> {
-    let rows = change(server, format!("revive({}, {})", text(topic), text(consumer))).await?;
-    Ok(rows.first().is_some_and(|row| row.is_true(0)))
-}
-
-/// Large values end a transaction of the function early, so a step can take several.
-pub(crate) async fn trim(server: &impl Server, topic: &str, age: Duration) -> Result<u64, FencedError> {
-    let age = format!("pg_catalog.make_interval(secs => {})", age.as_secs_f64());
-    let mut left = MAX_TRIM_RECORDS;
-    while left > 0 {
-        match decode::value(&change(server, format!("trim({}, {age}, {left})", text(topic))).await?)? {
-            0 => break,
-            deleted => left = left.saturating_sub(deleted),
-        }
-    }
-    Ok(MAX_TRIM_RECORDS - left)
-}
-
-pub(crate) async fn look(server: &impl Server, topics: &[(String, u64)]) -> Result<Vec<Look>, FencedError> {
-    let names: Vec<_> = topics.iter().map(|(name, _)| quote_literal(name)).collect();
-    let heads: Vec<_> = topics.iter().map(|(_, head)| head.to_string()).collect();
-    let select = format!(
-        "{} FROM {}.topic_look(ARRAY[{}]::pg_catalog.text[], '{{{}}}')",
-        decode::LOOK_COLUMNS,
-        server.schema(),
-        names.join(", "),
-        heads.join(",")
-    );
-    // A numbering does not wait for the disk. If it is lost, its stamp shows that, and no offset after it survives.
-    ask(server, &[SKIP_FLUSH], select).await?.iter().map(decode::look).collect()
-}
-
-pub(crate) async fn number_all(server: &impl Server, topic: &str) -> Result<u64, FencedError> {
-    let call = format!("{}.topic_number_next({})", server.schema(), text(topic));
-    loop {
-        let rows = ask(server, &[SKIP_FLUSH, LIMIT_WAIT], call.clone()).await?;
-        if let Some(head) = rows.first().ok_or_else(decode::unexpected)?.optional(0)? {
-            return Ok(head);
-        }
-    }
-}
-
-pub(crate) async fn read(
-    server: &impl Server,
-    shard: &Shard,
-    after: Offset,
-    limit: usize,
-) -> Result<Read, FencedError> {
-    let select = format!(
-        "{} FROM {}.topic_read({}, {}, {}, {}, {}, {})",
-        decode::READ_COLUMNS,
-        server.schema(),
-        text(&shard.topic),
-        shard.index,
-        shard.count,
-        after.number,
-        or_null(after.stamp),
-        i64::try_from(limit).unwrap_or(i64::MAX)
-    );
-    decode::read(&ask(server, &[], select).await?)
-}
-
-pub(crate) async fn lags(server: &impl Server) -> Result<Vec<Lag>, FencedError> {
-    let select = format!("{} FROM {}.topic_lags()", decode::LAG_COLUMNS, server.schema());
-    inspect(server, select).await?.iter().map(decode::lag).collect()
-}
-
-/// Returns the simple query that stores an offset, and confirms it. [`has_advanced`] reads its answer.
-pub(crate) fn advance(quoted_schema: &str, shard: &Shard, offset: Offset, from: &str, to: &Row) -> String {
-    format!(
-        "{}; SELECT {quoted_schema}.topic_confirm({}, {}, {}, {}, {})",
-        progress::swap(quoted_schema, &shard.key(), from, to),
-        text(&shard.topic),
-        text(&shard.consumer),
-        shard.count,
-        offset.number,
-        or_null(offset.stamp)
-    )
-}
-
-/// A swap that finds another position returns no row.
-pub(crate) fn has_advanced(rows: &[impl TextRow]) -> bool {
-    matches!(rows, [swap, confirmation] if swap.is_true(0) && confirmation.is_true(0))
-}
-
-/// Converts the error of [`advance`], or of a relay's round.
-pub(crate) fn advance_failure(quoted_schema: &str, code: Option<&SqlState>, message: &str) -> FencedError {
-    match remedy(quoted_schema, code) {
-        Some(remedy) => FencedError::failed(format!("{message}; {remedy}")),
-        None => progress::failure(quoted_schema, code, message),
-    }
+/// Returns the query that appends a record, and answers with its id.
+pub(crate) fn append_query(
+    quoted_schema: &str,
+    NewRecord { topic, key, value, trace, .. }: NewRecord,
+) -> Query {
+    let sql = format!("SELECT {quoted_schema}.append($1, $2, $3::pg_catalog.json, $4)::pg_catalog.text");
+    Query::new(sql, [Some(topic), Some(key), Some(value), encode_trace(&trace)])
 }
 
 /// Returns what mends a missing object or right. The other errors of our functions name their own remedy.

@@ -101,8 +101,6 @@ pub struct Stream<C = Connection> {
     key: String,
     /// The last offset at which the stream did not continue, and why.
     gap: Arc<Mutex<Option<(Offset, &'static str)>>>,
-    /// What a bare id has passed over, until that is logged.
-    accepted_loss: Arc<Mutex<Option<String>>>,
     /// Whether the last read had at least [`SMALL_READ_BYTES`].
     was_large: Arc<AtomicBool>,
 }
@@ -124,7 +122,6 @@ impl<C: ConnectionLike + Clone + Send + Sync + 'static> Stream<C> {
             tail: Tail::default(),
             key: key.into(),
             gap: Arc::default(),
-            accepted_loss: Arc::default(),
             was_large: Arc::default(),
         }
     }
@@ -215,14 +212,14 @@ impl<C: ConnectionLike + Clone + Send + Sync + 'static> Stream<C> {
         result
     }
 
-    /// Notes what a bare id passes over. The count is known if this value has seen the gap that the id skips.
-    fn note_accepted_loss(&self, after: Offset, summary: &Summary) {
+    /// Says what a bare id passes over. The count is known if this value has seen the gap that the id skips.
+    fn describe_accepted_loss(&self, after: Offset, summary: &Summary) -> String {
         let skipped = lock(&self.gap).map(|(offset, _)| offset).filter(|offset| offset.id == after.id);
         let what = match skipped.and_then(|offset| offset.lost(summary)) {
             Some(count) => format!("has lost {count} entries"),
             None => "may have lost entries".to_owned(),
         };
-        *lock(&self.accepted_loss) = Some(format!("the stream {} {what} after {after}", self.key));
+        format!("the stream {} {what} after {after}", self.key)
     }
 
     fn explain(&self, error: RedisError) -> BoxError {
@@ -248,7 +245,6 @@ impl<C: ConnectionLike + Clone + Send + Sync + 'static> Source for Stream<C> {
     }
 
     async fn read_batch(&self, after: Option<&str>, limit: usize) -> Result<Batch<Entry>, BoxError> {
-        let quiet = |passed| Batch { records: Vec::new(), passed, has_more: false };
         let is_oldest = after.is_none();
         let text = after.unwrap_or("0-0");
         let Some(after) = Offset::parse(text) else {
@@ -259,14 +255,14 @@ impl<C: ConnectionLike + Clone + Send + Sync + 'static> Source for Stream<C> {
             return Err(Gap::new(message, None).into());
         };
         if limit == 0 {
-            return self.fetch(after.id, limit).await.map(|_| quiet(None));
+            return self.fetch(after.id, limit).await.map(|_| Batch::new(Vec::new()));
         }
         // Redis also gives a hint when its table of tracked keys is full. To await the next one would be a busy loop.
         let was_hinted = self.tail.hint().is_some_and(|hint| hint.has_come());
         let mut hint = None;
         if let Some(tracked) = &self.tracked {
             if self.is_unchanged(tracked, text, after.id).await.map_err(|error| self.explain(error))? {
-                return Ok(quiet(None));
+                return Ok(Batch::new(Vec::new()));
             }
             hint = tracked.expect_change(&self.key).await.map_err(|error| self.explain(error))?;
         }
@@ -290,11 +286,12 @@ impl<C: ConnectionLike + Clone + Send + Sync + 'static> Source for Stream<C> {
             );
             return Err(Gap::new(message, None).into());
         }
+        let mut batch = Batch::new(Vec::new());
         if let Some(summary) = &summary
             && !is_oldest
             && after.accepts_trim(summary)
         {
-            self.note_accepted_loss(after, summary);
+            batch.accepted_loss = Some(self.describe_accepted_loss(after, summary));
         }
         let mut offset = self.check(after, summary.as_ref(), has_own_entry).map_err(|what| {
             Gap::new(format!("the stream {} {what} {text}", self.key), Some(after.id.to_string()))
@@ -305,7 +302,8 @@ impl<C: ConnectionLike + Clone + Send + Sync + 'static> Source for Stream<C> {
             if passed.is_none() {
                 remember_end(text);
             }
-            return Ok(quiet(passed.map(|offset| offset.to_string())));
+            batch.passed = passed.map(|offset| offset.to_string());
+            return Ok(batch);
         };
         let new_entries = entries.into_iter().take(limit);
         let records = new_entries.map(|entry| {
@@ -318,11 +316,11 @@ impl<C: ConnectionLike + Clone + Send + Sync + 'static> Source for Stream<C> {
             record.trace = trace;
             record
         });
-        let records: Vec<_> = records.collect();
-        if let Some(last) = records.last().filter(|last| last.value.id == summary.last) {
+        batch.records = records.collect();
+        if let Some(last) = batch.records.last().filter(|last| last.value.id == summary.last) {
             remember_end(&last.offset);
         }
-        Ok(Batch { records, passed: None, has_more: false })
+        Ok(batch)
     }
 
     async fn changed(&self) {
@@ -336,12 +334,8 @@ impl<C: ConnectionLike + Clone + Send + Sync + 'static> Source for Stream<C> {
         self.tail.is_checked()
     }
 
-    fn take_accepted_loss(&self) -> Option<String> {
-        lock(&self.accepted_loss).take()
-    }
-
     fn beginning(&self) -> Option<&str> {
-        // Unlike at `0`, a consumer of 0.1.12 checks for a gap here too.
+        // Unlike at `0`, a read checks for a gap here.
         Some("0-0#0")
     }
 

@@ -10,7 +10,7 @@ use super::{
 };
 use leasehold_core::{
     FencedError, Writer,
-    feed::topic::Shared,
+    feed::topic::DatabaseId,
     resource::{Access, Request, Resource},
     sync::lock,
 };
@@ -42,7 +42,7 @@ pub struct Database {
     pub(super) path: Option<Arc<str>>,
     /// When the connection last changed hands.
     served_at: Arc<std::sync::Mutex<Instant>>,
-    pub(super) topics: Shared,
+    pub(super) id: DatabaseId,
 }
 
 /// A database that one term has opened, and that former terms can no longer change. Clones are cheap.
@@ -84,7 +84,7 @@ impl Database {
             path: connection.path().map(Arc::from),
             connection: Arc::new(Mutex::new(connection)),
             served_at: Arc::new(Instant::now().into()),
-            topics: Shared::default(),
+            id: DatabaseId::default(),
         }
     }
 

@@ -18,8 +18,8 @@ use leasehold_core::{
         destination::{Destination, Row},
         relay::{Due, Name, Parked, QueueTables, Queues, Round, Status},
         topic::{
-            Append, AppendBlocking, Lag, Log, Look, NewRecord, Offset, Read, Shard, Shared, Start, Tables,
-            not_subscribed,
+            Append, AppendBlocking, DatabaseId, Lag, Log, Look, NewRecord, Offset, Read, Shard, Start,
+            Tables, not_subscribed,
         },
     },
 };
@@ -93,8 +93,8 @@ impl Database {
 }
 
 impl Log for Database {
-    fn shared(&self) -> &Shared {
-        &self.topics
+    fn id(&self) -> DatabaseId {
+        self.id
     }
 
     async fn send(&self, record: NewRecord) -> Result<String, FencedError> {

@@ -43,10 +43,11 @@ impl Database {
     where
         F: AsyncFnOnce(&mut PgConnection) -> Result<T, E>,
     {
-        let mut guard = ConnectionGuard::acquire(&self.pool).await.map_err(TransactionError::Postgres)?;
+        let mut guard =
+            ConnectionGuard::acquire(&self.client.pool).await.map_err(TransactionError::Postgres)?;
         let begin = if lock.is_read_committed() { READ_COMMITTED } else { "BEGIN" };
         let mut tx = guard.begin(begin).await.map_err(TransactionError::Postgres)?;
-        let work_result = match acquire_lock(&self.pool, &mut tx, lock).await {
+        let work_result = match acquire_lock(&self.client.pool, &mut tx, lock).await {
             Ok(()) => work(&mut tx).await.map_err(TransactionError::Work),
             Err(error) => Err(error),
         };

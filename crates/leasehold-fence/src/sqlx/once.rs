@@ -29,7 +29,7 @@ impl Database {
     /// [`SlotTransaction::keep_for`](crate::postgres::SlotTransaction::keep_for).
     #[must_use]
     pub fn keep_for(mut self, keep: Duration) -> Self {
-        self.retention = keep::clamp(keep);
+        self.client.retention = keep::clamp(keep);
         self
     }
 
@@ -49,7 +49,8 @@ impl Database {
     where
         F: AsyncFnOnce(&mut PgConnection) -> Result<T, E>,
     {
-        let mut guard = ConnectionGuard::acquire(&self.pool).await.map_err(TransactionError::Postgres)?;
+        let mut guard =
+            ConnectionGuard::acquire(&self.client.pool).await.map_err(TransactionError::Postgres)?;
         let attempt = Attempt::current(&self.schema, id);
         // If this fails, a later run tries again.
         let _ = guard.connection().execute(AssertSqlSafe(clean_up_sql(&self.schema, attempt.as_ref()))).await;
@@ -90,7 +91,7 @@ impl Database {
             query
                 .bind(id.schedule.as_str())
                 .bind(id.slot.unix())
-                .bind(self.retention.as_secs_f64())
+                .bind(self.client.retention.as_secs_f64())
                 .bind(attempt.map(|attempt| attempt.place.as_str()))
                 .bind(attempt.map(|attempt| attempt.token))
         };

@@ -1,149 +1,23 @@
-//! The transactions of an opened database, through sqlx.
+//! The fenced transaction of sqlx, and how it ends.
 
 use super::{
     abandon::{CloseOnDrop, TransactionGuard},
-    error::{code, is_refusal, step_failed},
-    step,
-    transaction::{ConnectionGuard, map_commit_error, undo_work},
-    turns::in_time,
+    error::{code, is_refusal},
+    transaction::{map_commit_error, undo_work},
 };
-use crate::postgres::{
-    outage::{self, MAX_STATEMENT_WAIT, PROBE_TIMEOUT},
-    refused::Report,
-    statements::{END_SESSION, Isolation, Statements, check_writable},
-    turns::{Loan, Turns},
-};
-use leasehold_core::{BoxFuture, FencedError, feed::destination::Session, resource::Request};
+use crate::postgres::{outage::MAX_STATEMENT_WAIT, refused::Report, statements::END_SESSION, turns::Loan};
+use leasehold_core::{FencedError, feed::destination::Session, resource::Request};
 use leasehold_postgres_locks::{
     CommitError,
     work::{RELEASE, ROLLBACK_TO},
 };
-use sqlx::{AssertSqlSafe, Connection, Executor, PgConnection, PgPool, PgTransaction};
+use sqlx::{Connection, Executor, PgConnection, PgTransaction};
 use std::{
     fmt,
     ops::{Deref, DerefMut},
-    sync::Arc,
-    time::Duration,
 };
-use tokio::time::{Instant, timeout};
+use tokio::time::timeout;
 use tokio_postgres::error::SqlState;
-
-/// The class of SQLSTATE for a session that cannot begin our transaction, as on a standby.
-const INVALID_STATE_CLASS: &str = "25";
-
-/// A [`Database`](super::Database) that a term has opened. Clones are cheap, and may run transactions at once.
-///
-/// It has the guarantees and limits of [`postgres::Opened`](crate::postgres::Opened).
-///
-/// # Examples
-/// <!-- recipe: api-opened-sqlx -->
-/// ```no_run
-/// # async fn example(pool: sqlx::PgPool, term: leasehold::Term) -> Result<(), leasehold::BoxError> {
-/// let prices = term.open("prices", leasehold::fence::sqlx::Database::new(pool)).await?;
-/// let mut tx = prices.begin().await?;
-/// sqlx::query("UPDATE price SET cents = 350").execute(&mut *tx).await?;
-/// tx.commit().await?;
-/// # Ok(())
-/// # }
-/// ```
-#[derive(Clone)]
-pub struct Opened {
-    turns: Arc<Turns>,
-    pool: PgPool,
-    statements: Arc<Statements>,
-}
-
-impl Opened {
-    pub(super) fn new(pool: PgPool, turns: Arc<Turns>, statements: Statements) -> Self {
-        Self { turns, pool, statements: Arc::new(statements) }
-    }
-
-    /// Begins a fenced transaction, at the session's default isolation level. It waits for commits in doubt
-    /// and for the end of an outage, and outlasts the pool's `acquire_timeout`.
-    ///
-    /// # Errors
-    /// Like [`postgres::Opened::begin`](crate::postgres::Opened::begin), and if the pool is closed.
-    pub async fn begin(&self) -> Result<Transaction, FencedError> {
-        self.begin_at(None, None).await
-    }
-
-    /// Like [`Self::begin`], at this isolation level, whether the session's default is higher or lower.
-    ///
-    /// # Errors
-    /// Like [`Self::begin`].
-    pub async fn begin_with(&self, isolation: Isolation) -> Result<Transaction, FencedError> {
-        self.begin_at(Some(isolation), None).await
-    }
-
-    pub(super) async fn begin_at(
-        &self,
-        isolation: Option<Isolation>,
-        statement_timeout: Option<Duration>,
-    ) -> Result<Transaction, FencedError> {
-        let access = self.statements.access();
-        let began_at = Instant::now();
-        let attempt = || async {
-            let begin = Box::pin(self.try_begin(isolation, statement_timeout));
-            access.own_step(self.turns.unless_stuck(access.mark(), began_at, begin).await)
-        };
-        access.retry(attempt).await
-    }
-
-    async fn try_begin(
-        &self,
-        isolation: Option<Isolation>,
-        statement_timeout: Option<Duration>,
-    ) -> Result<Transaction, FencedError> {
-        let request = self.statements.access().request().await?;
-        let sql = self.statements.begin(request.number(), isolation, statement_timeout)?;
-        let begin = || {
-            let (pool, sql) = (self.pool.clone(), AssertSqlSafe(sql.clone()));
-            let mut begin = CloseOnDrop::new(async move { pool.begin_with(sql).await });
-            in_time(&self.pool, async move { begin.wait().await })
-        };
-        match self.turns.take(begin).await? {
-            Ok(tx) => Ok(Transaction { guard: TransactionGuard::new(tx), request, _loan: self.turns.lend() }),
-            Err(error) => {
-                if code(&error).is_some_and(|state| state.code().starts_with(INVALID_STATE_CLASS)) {
-                    Box::pin(self.close_unusable_sessions()).await;
-                }
-                Err(step_failed(error))
-            }
-        }
-    }
-
-    /// See `Destination::terminate`. If the role may not do that, the server counts as still working, so that a slow
-    /// record can be skipped.
-    pub(super) fn terminate(&self, tx: &Transaction) -> BoxFuture<'_, bool> {
-        let request = tx.request.number();
-        let attempt = move || async move {
-            let guard = self.turns.take(|| in_time(&self.pool, ConnectionGuard::acquire(&self.pool))).await?;
-            let mut guard = guard.map_err(step_failed)?;
-            let sql = AssertSqlSafe(self.statements.terminate(request));
-            let rows = outage::answer(guard.connection().fetch_all(sql)).await?.map_err(step_failed)?;
-            guard.return_to_pool();
-            Ok(!rows.is_empty())
-        };
-        Box::pin(async move { self.turns.retry(self.statements.access(), attempt).await.unwrap_or(true) })
-    }
-
-    /// sqlx has put the session whose `begin` failed back into the pool. It gives out its connections in
-    /// rotation, so this checks each once. A step closes a session that fails.
-    async fn close_unusable_sessions(&self) {
-        for _ in 0..self.pool.size() {
-            let Ok(Ok(guard)) = in_time(&self.pool, ConnectionGuard::acquire(&self.pool)).await else {
-                return;
-            };
-            let _ = step::run_on(guard, check_writable(), PROBE_TIMEOUT).await;
-        }
-    }
-}
-
-impl fmt::Debug for Opened {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_tuple("Opened").field(self.statements.access()).finish()
-    }
-}
 
 /// A fenced transaction. Pass `&mut *tx` to your queries. Dropping it rolls it back.
 ///
@@ -156,9 +30,9 @@ impl fmt::Debug for Opened {
 /// that check, and must return at once.
 #[must_use = "dropping a transaction rolls it back"]
 pub struct Transaction {
-    guard: TransactionGuard,
-    request: Request,
-    _loan: Loan,
+    pub(super) guard: TransactionGuard,
+    pub(super) request: Request,
+    pub(super) _loan: Loan,
 }
 
 impl Transaction {

@@ -11,7 +11,7 @@ use crate::postgres::{
     turns::Turns,
 };
 use leasehold_core::FencedError;
-use sqlx::{AssertSqlSafe, Executor, PgPool, postgres::PgRow};
+use sqlx::{AssertSqlSafe, Executor, PgPool};
 use std::time::Duration;
 use tokio::time::{error::Elapsed, timeout};
 
@@ -23,22 +23,16 @@ pub(super) async fn run(pool: &PgPool, turns: &Turns, sql: String) -> Result<(),
 }
 
 /// Runs a whole transaction, and closes a connection that may be silent, or unable to write.
-pub(super) async fn run_on(guard: ConnectionGuard, sql: String, limit: Duration) -> Result<(), FencedError> {
-    query_on(guard, sql, limit, step_failed).await.map(drop)
-}
-
-/// Like [`run_on`], and returns the rows. `convert` must make an outage `Unknown`.
-pub(super) async fn query_on(
+pub(super) async fn run_on(
     mut guard: ConnectionGuard,
     sql: String,
     limit: Duration,
-    convert: impl FnOnce(sqlx::Error) -> FencedError,
-) -> Result<Vec<PgRow>, FencedError> {
+) -> Result<(), FencedError> {
     let result = timeout(limit, guard.connection().fetch_all(AssertSqlSafe(sql))).await;
-    end(guard, result, limit, convert).await
+    end(guard, result, limit, step_failed).await.map(drop)
 }
 
-/// Takes the result of a whole transaction, and keeps or closes its connection.
+/// Takes the result of a whole transaction, and keeps or closes its connection. `convert` must make an outage `Unknown`.
 pub(super) async fn end<A>(
     mut guard: ConnectionGuard,
     result: Result<sqlx::Result<A>, Elapsed>,

@@ -14,11 +14,11 @@ use crate::{
     relay::{MAX_LISTED_KEYS, ParkedKey},
     topic::{Topics, validate_count, validate_subscription},
 };
+use leasehold_core::FencedError;
 use leasehold_core::feed::{
     destination::{Cause, Key, OLDEST, Row},
     offsets::{Edit, Skip, StoredRow},
-    relay::PREFIX,
-    topic::{Offset, Shard},
+    topic::{Offset, RELAY_PREFIX, Refusal, Shard, Subscriber},
 };
 use std::{
     fmt,
@@ -230,17 +230,27 @@ impl<D: Topics> ConsumerAdmin<D> {
         };
 
         validate_subscription(&topic, to)?;
-        if consumer.starts_with(PREFIX) != to.starts_with(PREFIX) {
-            return Err(AdminError::invalid(format!("both names must begin with `{PREFIX}`, or neither")));
-        }
-        if self.database.count(&topic, to).await.map_err(AdminError::of_read)?.is_some() {
-            return Err(AdminError::refused(format!(
+        let expected = async {
+            if Subscriber::of(consumer).is_relay() != Subscriber::of(to).is_relay() {
+                return Ok(Some(Refusal::Invalid));
+            }
+            Ok(self
+                .database
+                .count(&topic, to)
+                .await
+                .map_err(AdminError::of_read)?
+                .map(|_| Refusal::NameTaken))
+        };
+        let explain = |refusal| match refusal {
+            Refusal::Invalid => {
+                Some(AdminError::invalid(format!("both names must begin with `{RELAY_PREFIX}`, or neither")))
+            }
+            Refusal::NameTaken => Some(AdminError::refused(format!(
                 "{to} is subscribed to {topic} already; choose another name"
-            )));
-        }
-        if !self.is_dry_run {
-            self.database.rename(&topic, consumer, to).await.map_err(AdminError::of_write)?;
-        }
+            ))),
+            _ => None,
+        };
+        self.change_subscription(self.database.rename(&topic, consumer, to), expected, explain).await?;
         Ok(replacement(&partitions, new_keys))
     }
 
@@ -257,24 +267,29 @@ impl<D: Topics> ConsumerAdmin<D> {
         if count as usize == shards.len() {
             return Ok(Vec::new());
         }
-        if consumer.starts_with(PREFIX) {
-            return Err(AdminError::refused(format!("{consumer} is a relay, which has only one shard")));
-        }
         if (count as usize) < shards.len() {
             return Err(AdminError::refused(format!(
                 "{consumer} has {} shards, and nothing merges them",
                 shards.len()
             )));
         }
-        if let Some(shard) = shards.iter().find(|shard| position_of(&shard.row).is_none()) {
-            let source = &shard.key.source;
-            return Err(AdminError::refused(format!(
-                "{consumer} has no offset in {source}; restore that first"
-            )));
-        }
-        if !self.is_dry_run {
-            self.database.split(&topic, consumer, count).await.map_err(AdminError::of_write)?;
-        }
+        let unplaced =
+            shards.iter().find(|shard| position_of(&shard.row).is_none()).map(|shard| &shard.key.source);
+        let expected = async {
+            let is_relay = Subscriber::of(consumer).is_relay();
+            Ok(if is_relay { Some(Refusal::Invalid) } else { unplaced.map(|_| Refusal::NoOffset) })
+        };
+        let explain = |refusal| match refusal {
+            Refusal::Invalid => {
+                Some(AdminError::refused(format!("{consumer} is a relay, which has only one shard")))
+            }
+            Refusal::NoOffset => Some(AdminError::refused(format!(
+                "{consumer} has no offset in {}; restore that first",
+                unplaced?
+            ))),
+            _ => None,
+        };
+        self.change_subscription(self.database.split(&topic, consumer, count), expected, explain).await?;
         Ok(replacement(&shards, Shard::keys(&topic, consumer, count).collect()))
     }
 
@@ -287,14 +302,19 @@ impl<D: Topics> ConsumerAdmin<D> {
     pub async fn unsubscribe(&self) -> Result<Vec<Change>, AdminError> {
         let (topic, shards) = self.select_subscription().await?;
         let consumer = &self.target.consumer;
-        if consumer.starts_with(PREFIX) && self.has_undelivered_records(&topic).await? {
-            return Err(AdminError::refused(format!(
-                "records wait for {consumer}; let it deliver them, or drop them with `leasehold feed unsubscribe --discard`"
-            )));
-        }
-        if !self.is_dry_run {
-            self.database.unsubscribe(&topic, consumer).await.map_err(AdminError::of_write)?;
-        }
+        let expected = async {
+            let is_behind =
+                Subscriber::of(consumer).is_relay() && self.has_undelivered_records(&topic).await?;
+            Ok(is_behind.then_some(Refusal::RecordsWait))
+        };
+        let explain = |refusal| {
+            (refusal == Refusal::RecordsWait).then(|| {
+                AdminError::refused(format!(
+                    "records wait for {consumer}; let it deliver them, or drop them with `leasehold feed unsubscribe --discard`"
+                ))
+            })
+        };
+        self.change_subscription(self.database.unsubscribe(&topic, consumer), expected, explain).await?;
         Ok(replacement(&shards, Vec::new()))
     }
 
@@ -308,10 +328,25 @@ impl<D: Topics> ConsumerAdmin<D> {
     /// `Stalled`, with the cause, once a shard stalls before one of those records. Another replica may still get past
     /// that. `TimedOut`, with the reason, after `timeout`. `Refused` for a relay, and if the consumer reads no topic.
     pub async fn wait_until_caught_up(&self, timeout: Duration) -> Result<(), AdminError> {
-        if self.target.consumer.starts_with(PREFIX) {
+        if Subscriber::of(&self.target.consumer).is_relay() {
             return Err(AdminError::refused("the offset of a relay does not say what it has delivered"));
         }
         wait::until_caught_up(&self.database, &self.target, timeout).await
+    }
+
+    /// Makes a change whose rules are in the database. A dry run must work without the right to write, so it takes the
+    /// `expected` refusal in place of the database's. `explain` words a refusal for an operator.
+    async fn change_subscription<A>(
+        &self,
+        change: impl Future<Output = Result<A, FencedError>>,
+        expected: impl Future<Output = Result<Option<Refusal>, AdminError>>,
+        explain: impl FnOnce(Refusal) -> Option<AdminError>,
+    ) -> Result<(), AdminError> {
+        if self.is_dry_run {
+            return expected.await?.and_then(explain).map_or(Ok(()), Err);
+        }
+        let Err(error) = change.await else { return Ok(()) };
+        Err(D::refusal_of(&error).and_then(explain).unwrap_or_else(|| AdminError::of_write(error)))
     }
 
     async fn select(&self) -> Result<Selection, AdminError> {
@@ -371,7 +406,7 @@ impl<D: Topics> ConsumerAdmin<D> {
     /// Those of [all methods](Self). With a topic, an unknown relay fails with `Failed`.
     pub async fn parked(&self, limit: usize) -> Result<Vec<ParkedKey>, AdminError> {
         let topic = match &self.target.topic {
-            Some(topic) if self.target.consumer.starts_with(PREFIX) => topic.clone(),
+            Some(topic) if Subscriber::of(&self.target.consumer).is_relay() => topic.clone(),
             _ => self.select_relay().await?.0,
         };
         validate_subscription(&topic, &self.target.consumer)?;
@@ -461,9 +496,9 @@ impl<D: Topics> ConsumerAdmin<D> {
 
     async fn select_relay(&self) -> Result<(String, Vec<StoredRow>), AdminError> {
         let consumer = &self.target.consumer;
-        if !consumer.starts_with(PREFIX) {
+        if !Subscriber::of(consumer).is_relay() {
             return Err(AdminError::invalid(format!(
-                "{consumer} is no relay, whose name begins with `{PREFIX}`"
+                "{consumer} is no relay, whose name begins with `{RELAY_PREFIX}`"
             )));
         }
         self.select_subscription().await
@@ -513,7 +548,9 @@ fn skip(StoredRow { key, row, .. }: &StoredRow, skip_to: &str, by: &str) -> Resu
         return Ok(Decision { rows: vec![row.clone()], skip: None });
     }
     let state = match Stall::of(row) {
-        None if key.consumer.starts_with(PREFIX) => "is not stalled; to skip a call, name its key".to_owned(),
+        None if Subscriber::of(&key.consumer).is_relay() => {
+            "is not stalled; to skip a call, name its key".to_owned()
+        }
         None => "is not stalled".to_owned(),
         Some(Stall { skip_to: Some(other), .. }) => format!("is stalled at {other}, and not there"),
         Some(Stall { error, .. }) => format!("has a stall that no skip ends: {error}"),

@@ -14,8 +14,7 @@ use crate::{
 };
 use leasehold_core::feed::{
     offsets::Skip,
-    relay::PREFIX,
-    topic::{self, Shard},
+    topic::{self, Shard, Subscriber},
 };
 use std::{
     fmt,
@@ -81,7 +80,7 @@ impl<D: Topics> Feeds<D> {
     async fn list_subscriptions(&self, rows: &Rows) -> Result<Vec<ConsumerStatus>, AdminError> {
         let lags = self.database.lags().await.map_err(AdminError::of_read)?;
         let mut relays = Vec::new();
-        if lags.iter().any(|lag| lag.consumer.as_ref().is_some_and(|name| name.starts_with(PREFIX))) {
+        if lags.iter().any(|lag| lag.consumer.as_ref().is_some_and(|name| Subscriber::of(name).is_relay())) {
             relays = self.database.statuses().await.map_err(AdminError::of_read)?;
         }
         let mut consumers = Vec::new();
@@ -130,7 +129,7 @@ impl<D: Topics> Feeds<D> {
     ) -> Result<Vec<Change>, AdminError> {
         validate_subscription(topic, consumer)?;
         validate_count(count)?;
-        if consumer.starts_with(PREFIX) && count != 1 {
+        if Subscriber::of(consumer).is_relay() && count != 1 {
             return Err(AdminError::invalid(format!("{consumer} is a relay, which has only one shard")));
         }
         match self.database.count(topic, consumer).await.map_err(AdminError::of_read)? {

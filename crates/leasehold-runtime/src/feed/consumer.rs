@@ -1,14 +1,14 @@
 //! The builder of a consumer, and the two ways to run it.
 
 use super::{
-    Handler, child,
+    Colocated, Handler, child,
     runner::{Runner, Steps},
     settings::Settings,
 };
 use crate::{BoxError, Term};
 use leasehold_core::feed::{Destination, Source};
 use ractor::{ActorCell, SpawnErr};
-use std::{fmt, marker::PhantomData, time::Duration};
+use std::{fmt, marker::PhantomData, sync::Arc, time::Duration};
 use tokio::{task::yield_now, time::timeout};
 
 const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(500);
@@ -60,10 +60,11 @@ const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(500);
 ///
 /// Each name of a consumer counts as two of the 64 resources that a replica watches.
 #[must_use = "a consumer does nothing until you call `run` or `spawn_linked`"]
-pub struct Consumer<D, S, H, Work = ()> {
+pub struct Consumer<D: Destination, S, H, Work = ()> {
     term: Term,
     name: String,
     source: S,
+    colocated: Option<Arc<dyn Colocated<D>>>,
     database: D,
     handler: H,
     settings: Settings,
@@ -86,7 +87,21 @@ where
     /// Transactions have the session's default isolation level.
     pub fn new(term: Term, name: impl Into<String>, source: S, database: D, handler: H) -> Self {
         let settings = Settings::default();
-        Self { term, name: name.into(), source, database, handler, settings, work: PhantomData }
+        Self {
+            term,
+            name: name.into(),
+            source,
+            colocated: None,
+            database,
+            handler,
+            settings,
+            work: PhantomData,
+        }
+    }
+
+    /// Adds the part of the source that works in the consumer's database.
+    pub(crate) fn colocated(self, colocated: Arc<dyn Colocated<D>>) -> Self {
+        Self { colocated: Some(colocated), ..self }
     }
 
     /// Sets the most records in one batch, from 1 to 100,000. The default is 100. A batch never waits to fill.
@@ -183,8 +198,8 @@ where
     }
 
     fn into_steps(self) -> Result<Box<dyn Steps>, BoxError> {
-        let Self { term, name, source, database, handler, settings, .. } = self;
-        Ok(Box::new(Runner::new(term, name, settings, source, database, handler)?))
+        let Self { term, name, source, colocated, database, handler, settings, .. } = self;
+        Ok(Box::new(Runner::new(term, name, settings, source, colocated, database, handler)?))
     }
 }
 
@@ -219,7 +234,7 @@ async fn wait(term: &Term, mut pause: Duration) {
     }
 }
 
-impl<D, S, H, Work> fmt::Debug for Consumer<D, S, H, Work> {
+impl<D: Destination, S, H, Work> fmt::Debug for Consumer<D, S, H, Work> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Consumer")
             .field("name", &self.name)

@@ -191,6 +191,12 @@ impl Partition {
         }
     }
 
+    /// Takes the result of a step, and returns the pause before the next one.
+    pub(super) fn end_step(&mut self, result: Result<(), Halt>) -> Result<Duration, BoxError> {
+        self.on_step(result)?;
+        Ok(self.machine.take_pause())
+    }
+
     /// Takes the result of any step.
     pub(super) fn on_step(&mut self, result: Result<(), Halt>) -> Result<(), BoxError> {
         match result {

@@ -5,7 +5,7 @@ mod copier;
 pub(crate) use copier::{Copier, RoundEnd};
 
 use super::{
-    Handler,
+    Colocated, Handler,
     failure::{Failure, call, catch_panic},
     machine::{Loaded, Step, in_ascii},
     partition::{Halt, Partition},
@@ -49,13 +49,24 @@ pub(super) trait Steps: Send {
     fn woken(&self) -> BoxFuture<'static, ()>;
 }
 
+/// How far [`Runner::begin_step`] has come.
+enum Begun {
+    /// The step is over, and the next is due after this pause.
+    Done(Duration),
+    Resume,
+    Consume {
+        limit: usize,
+    },
+}
+
 pub(super) struct Runner<D: Destination, S, H, Work> {
     partition: Partition,
     database: D,
     /// `None` until the first step. Opening waits out an outage, which must not delay the start of a parent.
     opened: Option<D::Handle>,
     source: Arc<S>,
-    _attachment: Box<dyn Send>,
+    colocated: Option<Arc<dyn Colocated<D>>>,
+    _attachment: Option<Box<dyn Send>>,
     /// Whether the last step has found the feed quiet.
     is_quiet: bool,
     handler: H,
@@ -72,25 +83,12 @@ where
 {
     fn take(&mut self) -> BoxFuture<'_, Result<Duration, BoxError>> {
         Box::pin(async {
-            self.partition.term.check()?;
-            self.is_quiet = false;
-            if self.partition.is_stopping() && !self.has_doubt() {
-                return Ok(STOP_POLL);
-            }
-            let result = match self.partition.machine.next_step(Instant::now()) {
-                Step::Load => self.load().await,
-                Step::Idle => {
-                    self.partition.on_idle();
-                    Ok(())
-                }
-                Step::Report(row) => self.report(row).await,
-                Step::Refuse(failure) => Err(failure.into()),
-                Step::Start => self.start().await,
-                Step::Resume => self.resume().await,
-                Step::Consume { limit } => self.consume(limit).await,
+            let result = match self.begin_step().await? {
+                Begun::Done(pause) => return Ok(pause),
+                Begun::Resume => self.resume().await,
+                Begun::Consume { limit } => self.consume(limit).await,
             };
-            self.partition.on_step(result)?;
-            Ok(self.partition.machine.take_pause())
+            self.partition.end_step(result)
         })
     }
 
@@ -129,6 +127,7 @@ where
         name: String,
         settings: Settings,
         source: S,
+        colocated: Option<Arc<dyn Colocated<D>>>,
         database: D,
         handler: H,
     ) -> Result<Self, BoxError> {
@@ -138,7 +137,7 @@ where
             has_timed_offsets: source.has_timed_offsets(),
             ..settings
         };
-        let _attachment = source.attach()?;
+        let _attachment = colocated.as_deref().map(Colocated::attach).transpose()?;
         let source = Arc::new(source);
         let source_probe = Arc::new(SourceProbe(source.clone()));
         let partition = Partition::new(term, key, settings, source_probe, Arc::new(database.clone()))?;
@@ -147,6 +146,7 @@ where
             database,
             opened: None,
             source,
+            colocated,
             _attachment,
             is_quiet: false,
             handler,
@@ -159,15 +159,38 @@ where
         D::begin(opened.expect(IS_OPENED), Some(limit)).await.map_err(begin_failure)
     }
 
+    /// Takes the next step, unless it is one that calls the handler. A relay has its own form of those.
+    async fn begin_step(&mut self) -> Result<Begun, BoxError> {
+        self.partition.term.check()?;
+        self.is_quiet = false;
+        if self.partition.is_stopping() && !self.partition.has_doubt() {
+            return Ok(Begun::Done(STOP_POLL));
+        }
+        let result = match self.partition.machine.next_step(Instant::now()) {
+            Step::Load => self.load().await,
+            Step::Idle => {
+                self.partition.on_idle();
+                Ok(())
+            }
+            Step::Report(row) => self.report(row).await,
+            Step::Refuse(failure) => Err(failure.into()),
+            Step::Start => self.start().await,
+            Step::Resume => return Ok(Begun::Resume),
+            Step::Consume { limit } => return Ok(Begun::Consume { limit }),
+        };
+        self.partition.end_step(result).map(Begun::Done)
+    }
+
     /// Replaces the row in the transaction, if nothing else has moved the position.
-    async fn swap(
-        partition: &Partition,
-        source: &S,
-        database: &D,
-        mut tx: D::Transaction,
-        row: &Row,
-    ) -> Result<D::Transaction, Halt> {
-        let swap = source.swap_row(database, &mut tx, &partition.key, &partition.machine.row().position, row);
+    async fn swap(&mut self, mut tx: D::Transaction, row: &Row) -> Result<D::Transaction, Halt> {
+        let Self { partition, database, colocated, .. } = self;
+        let from = &partition.machine.row().position;
+        let swap = async {
+            match colocated {
+                Some(source) if row.position != *from => source.advance(&mut tx, from, row).await,
+                _ => database.swap(&mut tx, &partition.key, from, row).await,
+            }
+        };
         if own_statement(partition.settings.timeout, swap).await? { Ok(tx) } else { Err(Halt::Conflict) }
     }
 
@@ -226,9 +249,9 @@ where
         let partition = &mut self.partition;
         let limit = partition.settings.timeout;
         let tx = partition.unless_stopping(Self::begin(self.opened.as_ref(), limit)).await?;
-        let tx = Self::swap(partition, &self.source, &self.database, tx, &row).await?;
+        let tx = self.swap(tx, &row).await?;
         own_commit(limit, D::commit(tx)).await?;
-        partition.machine.on_written(row);
+        self.partition.machine.on_written(row);
         Ok(())
     }
 
@@ -240,8 +263,8 @@ where
             let error = format!("this consumer was renamed to {name}; deploy that name, or rename it back");
             return Err(Failure::new(Cause::Gap, error).into());
         }
-        let Some(error) = self.source.refuse_position(&row.position) else { return Ok(()) };
-        Err(Failure::new(Cause::Gap, error).into())
+        let refusal = self.colocated.as_ref().and_then(|source| source.refuse_position(&row.position));
+        refusal.map_or(Ok(()), |error| Err(Failure::new(Cause::Gap, error).into()))
     }
 
     async fn start(&mut self) -> Result<(), Halt> {
@@ -286,8 +309,9 @@ where
         let limit = partition.settings.timeout;
         let tx = partition.unless_stopping(Self::begin(self.opened.as_ref(), limit)).await?;
         // The row stays locked, so the handler reads the data of exactly this position.
-        let mut tx = Self::swap(partition, &self.source, &self.database, tx, partition.machine.row()).await?;
-        let offset = partition.machine.offset();
+        let row = partition.machine.row().clone();
+        let mut tx = self.swap(tx, &row).await?;
+        let offset = self.partition.machine.offset();
         let resume = call("`resume`", limit, async { self.handler.resume(&mut tx, offset).await });
         let (error, session) = if let Err(error) = resume.await {
             (error_text(&*error), self.roll_back(tx, &error).await)
@@ -323,12 +347,15 @@ where
 
     async fn read(&mut self, after: Option<&str>, limit: usize) -> Result<Batch<S::Value>, Halt> {
         let batch = self.partition.ask_source(async { self.source.read_batch(after, limit).await }).await?;
-        if let Some(loss) = self.source.take_accepted_loss() {
-            self.partition.telemetry.warn("a consumer goes on after records that were trimmed", &loss);
+        if let Some(loss) = &batch.accepted_loss {
+            self.partition.telemetry.warn("a consumer goes on after records that were trimmed", loss);
         }
         let records = &batch.records;
         let offsets: Vec<_> = records.iter().map(|record| record.offset.as_str()).collect();
         validate_batch(&offsets, after, limit).map_err(|error| Failure::new(Cause::Gap, error))?;
+        if let Some(passed) = &batch.passed {
+            validate_offset(passed).map_err(|error| Failure::new(Cause::Gap, error))?;
+        }
         self.partition.on_read(records.first().and_then(|record| record.time));
         Ok(batch)
     }
@@ -348,7 +375,7 @@ where
 
     async fn consume(&mut self, limit: usize) -> Result<(), Halt> {
         let after = self.partition.machine.offset().map(str::to_owned);
-        let Batch { records, passed, has_more } = self.read(after.as_deref(), limit).await?;
+        let Batch { records, passed, has_more, .. } = self.read(after.as_deref(), limit).await?;
         let Some(last) = records.last() else { return self.pass(passed, has_more).await };
         self.partition.term.check().map_err(|lost| Halt::Fatal(lost.into()))?;
 
@@ -375,7 +402,7 @@ where
 
         let row = self.partition.next_batch_row(last);
         let tx = Self::begin(self.opened.as_ref(), limit).await?;
-        let mut tx = Self::swap(&self.partition, &self.source, &self.database, tx, &row).await?;
+        let mut tx = self.swap(tx, &row).await?;
         let write = call("`write`", limit, async { self.handler.write(&mut tx, records, &mut work).await });
         if let Err(error) = write.await {
             self.partition.machine.on_abandoned(row);

@@ -9,8 +9,8 @@ use crate::{
     topic::{Start, Topic, TopicError, TopicErrorKind, Topics, relay_subscription},
 };
 use leasehold_core::feed::{
-    relay::{PREFIX, Parked},
-    topic::Shard,
+    relay::Parked,
+    topic::{Shard, Subscriber},
 };
 use serde::de::DeserializeOwned;
 use std::{
@@ -260,7 +260,7 @@ impl<D, T> fmt::Debug for Relay<D, T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Relay")
             .field("topic", &self.topic)
-            .field("name", &&self.consumer[PREFIX.len()..])
+            .field("name", &Subscriber::of(&self.consumer).name())
             .field("settings", &self.settings)
             .finish()
     }

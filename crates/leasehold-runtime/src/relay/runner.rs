@@ -108,8 +108,15 @@ pub(super) fn run<D: Queues>(
         settings.validate()?;
         let mark = Mark { resource: ResourceName::new(shard.consumer.as_str())?, lease: term.name().clone() };
         let source = ShardSource::new(database.clone(), shard.clone(), &term, None);
-        let copier =
-            Copier::new(term.clone(), shard.consumer.clone(), source, database.clone(), QUIET_READ_INTERVAL)?;
+        let colocated = source.colocated();
+        let copier = Copier::new(
+            term.clone(),
+            shard.consumer.clone(),
+            source,
+            colocated,
+            database.clone(),
+            QUIET_READ_INTERVAL,
+        )?;
         let (ended_tx, ended_rx) = unbounded_channel();
         let now = Instant::now();
         let mut runner = Runner {
@@ -156,7 +163,8 @@ impl<D: Queues> Runner<D> {
         self.notice_stop();
     }
 
-    /// A request stays open to its withdrawal until the relay ends, unless another part of the worker has ended for it.
+    /// Tells the machine whether the term is asked to stop. A handoff that is called off withdraws its request, so the
+    /// relay accepts the request only when its own calls have ended. Other code of the term may accept it earlier.
     fn notice_stop(&mut self) {
         let now = Instant::now();
         let halfway = *self.halfway.borrow_and_update();
@@ -269,13 +277,14 @@ impl<D: Queues> Runner<D> {
         let places = self.machine.begin_round(Instant::now());
         let Shard { topic, consumer, .. } = &self.shared.shard;
         let running = self.machine.running_keys();
+        let (after, last) = self.copier.range();
         let round = Round {
             topic,
             consumer,
             lease: self.shared.mark.lease.as_str(),
             outcomes: self.machine.outcomes(),
-            after: 0,
-            last: 0,
+            after,
+            last,
             probes: self.handover.probes(),
             running: &running,
             places: places.all,

@@ -24,6 +24,8 @@ pub(crate) struct ClaimState {
     /// The store, or `None` under a session lock. The reference is weak, so that a `Term` that the user keeps
     /// does not keep the connections open.
     pub(crate) store: Option<Weak<dyn Store>>,
+    /// The root actor of the node, or `None` under a session lock.
+    pub(crate) root: Option<ractor::ActorCell>,
     /// Set if the lease is one of the numbered leases (*places*) of a semaphore.
     pub(crate) place: Option<SemaphorePlace>,
     /// How the previous term ended.
@@ -65,6 +67,7 @@ impl ClaimState {
         Self {
             grant,
             store: None,
+            root: None,
             place: None,
             predecessor: Predecessor::None,
             inherited: None,

@@ -5,7 +5,7 @@ use super::{
     limits::{new_record, validate_count, validate_names, validate_subscription, validate_topic},
     pace::Hint,
     subscription::Subscription,
-    watcher::{Attachment, Watchers},
+    watcher::{self, Attachment, Watcher},
 };
 use crate::Node;
 use leasehold_core::{
@@ -43,7 +43,7 @@ pub trait Topics: Queues + for<'tx> Append<&'tx mut <Self as Destination>::Trans
     /// or two if the database has a relay.
     fn monitor(&self, node: &Node) -> Monitor {
         let context = node.context();
-        let watcher = Watchers::of(self).watcher_of(&context.resource_telemetry);
+        let watcher = Watcher::of(self.id(), &context.resource_telemetry, Some(context.root.clone()));
         Monitor { _attachment: watcher.attach(self, &context.worker_runtime, None) }
     }
 }
@@ -280,7 +280,7 @@ impl<D: Topics, T> Topic<D, T> {
 
     fn on_appended(&self, result: Result<String, FencedError>, hint: Hint) -> Result<String, TopicError> {
         let id = self.explain("append to", result)?;
-        Watchers::of(&self.database).hint(&self.name, hint);
+        watcher::hint(self.database.id(), &self.name, hint);
         Ok(id)
     }
 

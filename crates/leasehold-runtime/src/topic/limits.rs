@@ -6,9 +6,8 @@ use super::error::{TopicError, TopicErrorKind};
 use crate::{observe::ambient::current_trace, shards::hash};
 use leasehold_core::{
     ResourceName,
-    feed::{
-        relay::PREFIX,
-        topic::{MAX_KEY_BYTES, MAX_NAME_BYTES, MAX_SHARDS, MAX_VALUE_BYTES, NewRecord},
+    feed::topic::{
+        MAX_KEY_BYTES, MAX_NAME_BYTES, MAX_SHARDS, MAX_VALUE_BYTES, NewRecord, RELAY_PREFIX, Subscriber,
     },
     json,
 };
@@ -38,9 +37,9 @@ pub(crate) fn validate_topic(topic: &str) -> Result<(), TopicError> {
 pub(super) fn validate_names(topic: &str, consumer: &str) -> Result<(), TopicError> {
     validate_topic(topic)?;
     validate_name("consumer", consumer, MAX_NAME_BYTES)?;
-    if consumer.starts_with(PREFIX) {
+    if Subscriber::of(consumer).is_relay() {
         return Err(invalid(format!(
-            "the name of a consumer must not begin with `{PREFIX}`; a relay has its own methods, see `Topic::relay`"
+            "the name of a consumer must not begin with `{RELAY_PREFIX}`; a relay has its own methods, see `Topic::relay`"
         )));
     }
     validate_resource("consumer", consumer)
@@ -49,11 +48,11 @@ pub(super) fn validate_names(topic: &str, consumer: &str) -> Result<(), TopicErr
 /// Checks both names, and returns that of the relay's subscription.
 pub(crate) fn relay_subscription(topic: &str, relay: &str) -> Result<String, TopicError> {
     validate_topic(topic)?;
-    validate_name("relay", relay, MAX_NAME_BYTES - PREFIX.len())?;
-    if relay.starts_with(PREFIX) {
-        return Err(invalid(format!("give the name of a relay without `{PREFIX}`")));
+    validate_name("relay", relay, MAX_NAME_BYTES - RELAY_PREFIX.len())?;
+    if Subscriber::of(relay).is_relay() {
+        return Err(invalid(format!("give the name of a relay without `{RELAY_PREFIX}`")));
     }
-    let consumer = format!("{PREFIX}{relay}");
+    let consumer = format!("{RELAY_PREFIX}{relay}");
     validate_resource("relay", relay)?;
     validate_resource("relay", &consumer)?;
     Ok(consumer)
@@ -61,9 +60,9 @@ pub(crate) fn relay_subscription(topic: &str, relay: &str) -> Result<String, Top
 
 /// Checks the names of a topic, and of a subscription that may be a relay's.
 pub(crate) fn validate_subscription(topic: &str, consumer: &str) -> Result<(), TopicError> {
-    match consumer.strip_prefix(PREFIX) {
-        Some(relay) => relay_subscription(topic, relay).map(drop),
-        None => validate_names(topic, consumer),
+    match Subscriber::of(consumer) {
+        Subscriber::Relay(relay) => relay_subscription(topic, relay).map(drop),
+        Subscriber::Consumer(consumer) => validate_names(topic, consumer),
     }
 }
 

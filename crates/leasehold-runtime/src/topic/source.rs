@@ -8,14 +8,18 @@
 //! 3. If the topic has diverged from the offset, the consumer loads its row again, as after any gap. Lost commits
 //!    have taken that row back too, so only a lasting difference stalls.
 
-use super::watcher::{Reader, Watcher, Watchers};
-use crate::{BoxError, Term, feed::BadRecord, observe::resources::cause_of};
+use super::watcher::{Reader, Watcher};
+use crate::{
+    BoxError, Term,
+    feed::{BadRecord, Colocated},
+    observe::resources::cause_of,
+};
 use futures_util::FutureExt;
 use leasehold_core::{
-    FencedError,
+    BoxFuture, FencedError,
     feed::{
-        Batch, Destination, Gap, Record, Source,
-        destination::{Key, OLDEST, Row, UNDECIDED},
+        Batch, Gap, Record, Source,
+        destination::{OLDEST, Row, UNDECIDED},
         relay::Queues,
         topic::{Offset, Read, SPLIT, Shard, StoredRecord},
     },
@@ -24,7 +28,7 @@ use leasehold_core::{
 };
 use serde::de::DeserializeOwned;
 use std::{
-    any::{Any, type_name},
+    any::type_name,
     fmt,
     marker::PhantomData,
     sync::{
@@ -63,9 +67,15 @@ impl<T> Event<T> {
 
 /// The [`Source`] in the consumer of one shard of a topic. Only a [`Subscription`](super::Subscription) creates one.
 pub struct ShardSource<D, T> {
+    reader: Arc<ShardReader<D>>,
+    name: String,
+    value: PhantomData<fn() -> T>,
+}
+
+/// The part of a [`ShardSource`] that does not depend on the type of its values.
+struct ShardReader<D> {
     database: D,
     shard: Shard,
-    name: String,
     /// Why the consumer must not start.
     refusal: Option<String>,
     watcher: Arc<Watcher>,
@@ -76,7 +86,6 @@ pub struct ShardSource<D, T> {
     is_stale: AtomicBool,
     /// Whether the offset could not be moved, which may be because the subscription has changed.
     doubts_subscription: AtomicBool,
-    value: PhantomData<fn() -> T>,
 }
 
 /// A range of the topic in which the shard has no record.
@@ -86,22 +95,28 @@ struct Stretch {
     last: Offset,
 }
 
-impl<D: Queues, T: DeserializeOwned> ShardSource<D, T> {
+impl<D: Queues, T> ShardSource<D, T> {
     pub(crate) fn new(database: D, shard: Shard, term: &Term, refusal: Option<String>) -> Self {
-        Self {
-            watcher: Watchers::of(&database).watcher_of(&term.claim.resource_telemetry),
+        let name = shard.key().source;
+        let reader = ShardReader {
+            watcher: Watcher::of(database.id(), &term.claim.resource_telemetry, term.claim.root.clone()),
             database,
-            name: shard.key().source,
             shard,
             refusal,
             wake: Arc::default(),
             stretch: Mutex::default(),
             is_stale: AtomicBool::new(false),
             doubts_subscription: AtomicBool::new(false),
-            value: PhantomData,
-        }
+        };
+        Self { reader: Arc::new(reader), name, value: PhantomData }
     }
 
+    pub(crate) fn colocated(&self) -> Arc<dyn Colocated<D>> {
+        self.reader.clone()
+    }
+}
+
+impl<D: Queues> ShardReader<D> {
     /// Looks by itself while the watcher's looks fail. A replica that can only read then has a source that fails,
     /// and one topic that cannot be numbered does not stop the others.
     async fn stand_in_for_watcher(&self) -> Result<(), BoxError> {
@@ -127,7 +142,11 @@ impl<D: Queues, T: DeserializeOwned> ShardSource<D, T> {
     }
 
     /// Reads from the end of the known stretch after this offset, if there is one.
-    async fn read_after(&self, after: Offset, limit: usize) -> Result<Batch<Event<T>>, BoxError> {
+    async fn read_after<T: DeserializeOwned>(
+        &self,
+        after: Offset,
+        limit: usize,
+    ) -> Result<Batch<Event<T>>, BoxError> {
         // After an error, the stretch is forgotten.
         let stretch = lock(&self.stretch).take().filter(|stretch| stretch.after == after);
         let from = stretch.map_or(after, |stretch| stretch.last);
@@ -155,9 +174,10 @@ impl<D: Queues, T: DeserializeOwned> ShardSource<D, T> {
         let Some(last) = stored.last().map(|record| record.offset) else {
             let last = passed.unwrap_or(from);
             *lock(&self.stretch) = Some(Stretch { after, last });
-            let passed = (last.number > after.number).then(|| last.to_string());
-            let has_more = passed.is_some() && last.number < head;
-            return Ok(Batch { records: Vec::new(), passed, has_more });
+            let mut batch = Batch::new(Vec::new());
+            batch.passed = (last.number > after.number).then(|| last.to_string());
+            batch.has_more = batch.passed.is_some() && last.number < head;
+            return Ok(batch);
         };
         *lock(&self.stretch) = passed.map(|passed| Stretch { after: last, last: passed });
         let mut records = Vec::with_capacity(stored.len());
@@ -169,7 +189,7 @@ impl<D: Queues, T: DeserializeOwned> ShardSource<D, T> {
                 Err(_) => break,
             }
         }
-        Ok(Batch { records, passed: None, has_more: false })
+        Ok(Batch::new(records))
     }
 }
 
@@ -185,16 +205,16 @@ impl<D: Queues, T: DeserializeOwned + Send + Sync + 'static> Source for ShardSou
             return Ok(self.read_batch(after, limit).await?.records);
         }
         // The health check runs beside the consumer, and must not touch its state.
-        self.database.read(&self.shard, BEGINNING, 0).await.map_err(outage)?;
-        self.stand_in_for_watcher().await?;
+        self.reader.database.read(&self.reader.shard, BEGINNING, 0).await.map_err(outage)?;
+        self.reader.stand_in_for_watcher().await?;
         Ok(Vec::new())
     }
 
     async fn changed(&self) {
-        if self.is_stale.load(Relaxed) {
-            let _ = timeout(STALE_READ_PAUSE, self.wake.notified()).await;
+        if self.reader.is_stale.load(Relaxed) {
+            let _ = timeout(STALE_READ_PAUSE, self.reader.wake.notified()).await;
         } else {
-            self.wake.notified().await;
+            self.reader.wake.notified().await;
         }
     }
 
@@ -202,6 +222,21 @@ impl<D: Queues, T: DeserializeOwned + Send + Sync + 'static> Source for ShardSou
         true
     }
 
+    async fn read_batch(&self, after: Option<&str>, limit: usize) -> Result<Batch<Event<T>>, BoxError> {
+        let after = after.map_or(Some(BEGINNING), Offset::parse).ok_or_else(|| Gap::new(NO_OFFSET, None))?;
+        // This read answers all earlier wake-ups.
+        self.reader.wake.notified().now_or_never();
+        self.reader.check_subscription().await?;
+        let look = self.reader.stand_in_for_watcher().await;
+        let batch = self.reader.read_after(after, limit).await?;
+        if batch.records.is_empty() && !batch.has_more {
+            look?;
+        }
+        Ok(batch)
+    }
+}
+
+impl<D: Queues> Colocated<D> for ShardReader<D> {
     fn attach(&self) -> Result<Box<dyn Send>, BoxError> {
         if let Some(refusal) = &self.refusal {
             return Err(refusal.as_str().into());
@@ -210,7 +245,7 @@ impl<D: Queues, T: DeserializeOwned + Send + Sync + 'static> Source for ShardSou
         Ok(Box::new(self.watcher.attach(&self.database, &Handle::current(), Some(reader))))
     }
 
-    fn refuse_position(&self, position: &str) -> Option<String> {
+    fn refuse_position(&self, position: &str) -> Option<&'static str> {
         let refusal = match position {
             UNDECIDED => {
                 "this shard has no offset; if its consumer was renamed or unsubscribed, only replace the replicas that \
@@ -221,39 +256,22 @@ impl<D: Queues, T: DeserializeOwned + Send + Sync + 'static> Source for ShardSou
             _ if position == OLDEST || Offset::parse(position).is_some() => return None,
             _ => NO_OFFSET,
         };
-        Some(refusal.to_owned())
+        Some(refusal)
     }
 
-    async fn read_batch(&self, after: Option<&str>, limit: usize) -> Result<Batch<Event<T>>, BoxError> {
-        let after = after.map_or(Some(BEGINNING), Offset::parse).ok_or_else(|| Gap::new(NO_OFFSET, None))?;
-        // This read answers all earlier wake-ups.
-        self.wake.notified().now_or_never();
-        self.check_subscription().await?;
-        let look = self.stand_in_for_watcher().await;
-        let batch = self.read_after(after, limit).await?;
-        if batch.records.is_empty() && !batch.has_more {
-            look?;
-        }
-        Ok(batch)
-    }
-
-    async fn swap_row<Same: Destination>(
-        &self,
-        database: &Same,
-        tx: &mut Same::Transaction,
-        key: &Key,
-        from: &str,
-        to: &Row,
-    ) -> Result<bool, FencedError> {
-        if to.position == from {
-            return database.swap(tx, key, from, to).await;
-        }
-        let tx = (tx as &mut dyn Any).downcast_mut::<D::Transaction>();
-        let tx = tx.expect("a subscription gives the same database to the consumer and to its source");
-        let offset = Offset::parse(&to.position).expect("only an offset of this source moves the position");
-        let has_moved = self.database.advance(tx, &self.shard, offset, from, to).await?;
-        self.doubts_subscription.store(!has_moved, Relaxed);
-        Ok(has_moved)
+    fn advance<'a>(
+        &'a self,
+        tx: &'a mut D::Transaction,
+        from: &'a str,
+        to: &'a Row,
+    ) -> BoxFuture<'a, Result<bool, FencedError>> {
+        Box::pin(async move {
+            let offset =
+                Offset::parse(&to.position).expect("only an offset of this source moves the position");
+            let has_moved = self.database.advance(tx, &self.shard, offset, from, to).await?;
+            self.doubts_subscription.store(!has_moved, Relaxed);
+            Ok(has_moved)
+        })
     }
 }
 
@@ -281,6 +299,6 @@ pub(crate) fn decode<T: DeserializeOwned>(stored: StoredRecord) -> Result<Record
 
 impl<D, T> fmt::Debug for ShardSource<D, T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("ShardSource").field("shard", &self.shard).finish_non_exhaustive()
+        f.debug_struct("ShardSource").field("shard", &self.reader.shard).finish_non_exhaustive()
     }
 }

@@ -122,7 +122,10 @@ impl<D: Queues, T: DeserializeOwned + Send + Sync + 'static> Subscription<D, T> 
             count: *count,
         };
         let source = ShardSource::new(self.database.clone(), shard, &term, refusal);
-        Consumer::new(term, &**consumer, source, self.database.clone(), handler).poll(QUIET_READ_INTERVAL)
+        let colocated = source.colocated();
+        Consumer::new(term, &**consumer, source, self.database.clone(), handler)
+            .colocated(colocated)
+            .poll(QUIET_READ_INTERVAL)
     }
 }
 

@@ -1,5 +1,12 @@
-//! Looks for new records in all topics that one replica consumes in one database, and wakes their shards. On
-//! PostgreSQL, a look also numbers those records. The same task measures the lags, and the status of relays.
+//! Finds the new records of topics, and wakes the shards that they belong to.
+//!
+//! On PostgreSQL, a record has no number when it commits, so some replica must keep looking for new ones, and number
+//! them. If each shard did that, the load of an idle service would grow with its shards. So each node has one
+//! [`Watcher`] for each database, whose one *look* covers all topics that the node consumes there. The watcher also
+//! measures the lags, and the status of relays.
+//!
+//! Its job is a [restarted task](RestartedTask) below the node's root, because without looks no consumer of the node
+//! would get a record. The job begins with the first [`Attachment`], and ends with the last one, or with the node.
 //!
 //! Nothing here decides what a shard reads. A missed wake-up delays a record until that shard's next poll.
 
@@ -7,27 +14,28 @@ use super::{
     delay::{Delay, DelayMonitor},
     pace::{Found, Hint, Pace, Rest},
 };
-use crate::observe::{
-    Measurement,
-    resources::{ResourceTelemetry, cause_of},
-    telemetry,
+use crate::{
+    observe::{
+        Measurement,
+        resources::{ResourceTelemetry, cause_of},
+        telemetry,
+    },
+    support::restarted::RestartedTask,
 };
 use futures_util::FutureExt;
 use leasehold_core::{
-    FencedError,
+    BoxFuture, FencedError,
     feed::{
-        relay::{PREFIX, Queues},
-        topic::{Log, Look, Shard},
+        relay::Queues,
+        topic::{DatabaseId, Log, Look, Shard, Subscriber},
     },
-    sync::{AbortOnDrop, lock, spawn_on},
+    sync::lock,
 };
+use ractor::ActorCell;
 use std::{
     collections::BTreeMap,
     panic::AssertUnwindSafe,
-    sync::{
-        Arc, Mutex, Weak,
-        atomic::{AtomicU64, Ordering::Relaxed},
-    },
+    sync::{Arc, Mutex, Weak},
     time::Duration,
 };
 use tokio::{
@@ -41,24 +49,23 @@ const LAG_INTERVAL: Duration = Duration::from_secs(10);
 const LAG_TIMEOUT: Duration = Duration::from_secs(30);
 const WARNING_INTERVAL: Duration = Duration::from_secs(30);
 
-static NEXT_ID: AtomicU64 = AtomicU64::new(0);
-
-/// The watchers of one database in this process: one for each node. They keep neither of the two alive.
-#[derive(Default)]
-pub(super) struct Watchers(Mutex<Vec<Arc<Watcher>>>);
+/// The watchers of this process. A producer has only its database, and finds the watchers to hurry by the id of that.
+static WATCHERS: Mutex<Vec<(DatabaseId, Weak<Watcher>)>> = Mutex::new(Vec::new());
 
 pub(super) struct Watcher {
-    id: u64,
+    database: DatabaseId,
     node: Weak<ResourceTelemetry>,
+    /// The node's root actor. A session lock has none.
+    root: Option<ActorCell>,
     state: Mutex<State>,
-    /// Tells the task that the next look is due earlier.
+    /// Tells the job that the next look is due earlier.
     hurry: Notify,
 }
 
 struct State {
     topics: BTreeMap<String, Watched>,
     /// The task runs while an [`Attachment`] has it.
-    task: Weak<AbortOnDrop>,
+    task: Weak<RestartedTask>,
     pace: Pace,
     /// Whether the last look has ended with an error. One that is only slow says nothing about this replica.
     is_failing: bool,
@@ -85,21 +92,38 @@ pub(super) struct Reader {
 pub(super) struct Attachment {
     watcher: Arc<Watcher>,
     reader: Option<Reader>,
-    _task: Arc<AbortOnDrop>,
+    _task: Arc<RestartedTask>,
 }
 
-impl Watchers {
-    pub(super) fn of(database: &impl Log) -> &Self {
-        let shared = database.shared().0.get_or_init(|| Arc::new(Self::default()));
-        shared.downcast_ref().expect("only this function fills the cell")
-    }
+/// Returns the watchers of a database in this process.
+fn watchers_of(
+    all: &[(DatabaseId, Weak<Watcher>)],
+    database: DatabaseId,
+) -> impl Iterator<Item = Arc<Watcher>> {
+    all.iter().filter(move |(id, _)| *id == database).filter_map(|(_, watcher)| watcher.upgrade())
+}
 
-    pub(super) fn watcher_of(&self, node: &Arc<ResourceTelemetry>) -> Arc<Watcher> {
+/// Brings the next look forward, if this process consumes the topic.
+pub(super) fn hint(database: DatabaseId, topic: &str, hint: Hint) {
+    for watcher in watchers_of(&lock(&WATCHERS), database) {
+        let mut state = lock(&watcher.state);
+        if state.topics.contains_key(topic) && state.pace.on_hint(hint, Instant::now()) {
+            watcher.hurry.notify_one();
+        }
+    }
+}
+
+impl Watcher {
+    /// Returns the watcher that a node has for a database, and creates it if there is none.
+    pub(super) fn of(
+        database: DatabaseId,
+        node: &Arc<ResourceTelemetry>,
+        root: Option<ActorCell>,
+    ) -> Arc<Self> {
         let node = Arc::downgrade(node);
-        let mut watchers = lock(&self.0);
-        watchers.retain(|watcher| watcher.node.strong_count() > 0);
-        if let Some(watcher) = watchers.iter().find(|watcher| watcher.node.ptr_eq(&node)) {
-            return watcher.clone();
+        let mut all = lock(&WATCHERS);
+        if let Some(watcher) = watchers_of(&all, database).find(|watcher| watcher.node.ptr_eq(&node)) {
+            return watcher;
         }
         let now = Instant::now();
         let state = State {
@@ -109,28 +133,12 @@ impl Watchers {
             is_failing: false,
             lags_due: now,
         };
-        let watcher = Arc::new(Watcher {
-            id: NEXT_ID.fetch_add(1, Relaxed),
-            node,
-            state: Mutex::new(state),
-            hurry: Notify::new(),
-        });
-        watchers.push(watcher.clone());
+        let watcher = Arc::new(Self { database, node, root, state: Mutex::new(state), hurry: Notify::new() });
+        all.retain(|(_, watcher)| watcher.strong_count() > 0);
+        all.push((database, Arc::downgrade(&watcher)));
         watcher
     }
 
-    /// Brings the next look forward, if this process consumes the topic.
-    pub(super) fn hint(&self, topic: &str, hint: Hint) {
-        for watcher in lock(&self.0).iter() {
-            let mut state = lock(&watcher.state);
-            if state.topics.contains_key(topic) && state.pace.on_hint(hint, Instant::now()) {
-                watcher.hurry.notify_one();
-            }
-        }
-    }
-}
-
-impl Watcher {
     /// Starts the task unless it runs. Without a reader, it only measures.
     pub(super) fn attach(
         self: &Arc<Self>,
@@ -146,10 +154,13 @@ impl Watcher {
         let task = state.task.upgrade().unwrap_or_else(|| {
             let watcher = self.clone();
             let database = database.clone();
-            let run = async move {
-                tokio::join!(watcher.keep_looking(&database), watcher.keep_measuring(&database));
+            let job = move || -> BoxFuture<'static, ()> {
+                let (watcher, database) = (watcher.clone(), database.clone());
+                Box::pin(async move {
+                    tokio::join!(watcher.keep_looking(&database), watcher.keep_measuring(&database));
+                })
             };
-            Arc::new(spawn_on(runtime, run).into())
+            Arc::new(RestartedTask::spawn("the watcher of topics", self.root.clone(), runtime, Box::new(job)))
         });
         state.task = Arc::downgrade(&task);
         Attachment { watcher: self.clone(), reader, _task: task }
@@ -227,9 +238,9 @@ impl Watcher {
         let mut has_relay = false;
         for lag in database.lags().await? {
             let consumer = lag.consumer.as_deref();
-            has_relay |= consumer.is_some_and(|name| name.starts_with(PREFIX));
+            has_relay |= consumer.is_some_and(|name| Subscriber::of(name).is_relay());
             self.record(&Measurement::TopicLag {
-                id: self.id,
+                id: self.database.0,
                 topic: &lag.topic,
                 consumer,
                 records: lag.records,
@@ -241,7 +252,7 @@ impl Watcher {
         }
         for status in database.statuses().await? {
             self.record(&Measurement::RelayStatus {
-                id: self.id,
+                id: self.database.0,
                 topic: &status.topic,
                 consumer: &status.consumer,
                 parked_keys: status.parked_keys,

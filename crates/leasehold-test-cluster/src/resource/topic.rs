@@ -17,7 +17,7 @@ use leasehold::{
         offsets::Skip,
         relay::QueueTables,
         topic::{
-            Append, Entry, Lag, Log, Look, NewRecord, Offset, Read, Shard, Shared, Start, StoredRecord,
+            Append, DatabaseId, Entry, Lag, Log, Look, NewRecord, Offset, Read, Shard, Start, StoredRecord,
             Tables, random_id, time_of,
         },
     },
@@ -49,7 +49,7 @@ pub(super) struct Topics {
     /// A failover takes no simulated time, but a number must not get the same stamp again.
     last_stamp: Mutex<i64>,
     /// One for each host, because an append must not hurry the looks of another process.
-    shared: Vec<Shared>,
+    ids: Vec<DatabaseId>,
     requests: Mutex<TopicRequests>,
     /// The replica that may read, but not look.
     blind_replica: Mutex<Option<String>>,
@@ -82,7 +82,7 @@ impl Topics {
             epoch: now.duration_since(UNIX_EPOCH).unwrap_or_default().as_micros() as i64,
             started: Instant::now(),
             last_stamp: Mutex::default(),
-            shared: (0..=Host::MAX).map(|_| Shared::default()).collect(),
+            ids: (0..=Host::MAX).map(|_| DatabaseId::default()).collect(),
             requests: Mutex::default(),
             blind_replica: Mutex::default(),
         }
@@ -259,8 +259,8 @@ fn current_host() -> Host {
 }
 
 impl<T: Send + 'static> Log for TestResource<T> {
-    fn shared(&self) -> &Shared {
-        &self.0.topics.shared[usize::from(current_host())]
+    fn id(&self) -> DatabaseId {
+        self.0.topics.ids[usize::from(current_host())]
     }
 
     async fn send(&self, record: NewRecord) -> Result<String, FencedError> {

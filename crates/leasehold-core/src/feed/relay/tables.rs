@@ -3,12 +3,15 @@
 //! Times are in microseconds since 1970. No rule fails after its first change, unless the database does.
 
 use super::{
-    CLAIM_RENEWAL, CLAIM_TIME, Delivery, Due, Failure, MAX_COUNTED_ROWS, MAX_ROUND_BYTES, Outcome, PREFIX,
-    Parked, Round, Status,
+    CLAIM_RENEWAL, CLAIM_TIME, Delivery, Due, Failure, MAX_COUNTED_ROWS, MAX_ROUND_BYTES, Outcome, Parked,
+    Round, Status,
 };
 use crate::{
     FencedError,
-    feed::topic::{Offset, Shard, StoredRecord, Tables, lowest_offset, not_subscribed, time_of},
+    feed::topic::{
+        Offset, RELAY_PREFIX, Refusal, Shard, StoredRecord, Subscriber, Tables, lowest_offset,
+        not_subscribed, time_of,
+    },
 };
 use std::{collections::HashSet, ops::RangeInclusive, time::Duration};
 
@@ -156,7 +159,7 @@ pub trait QueueTables: Tables {
     /// Returns the status of each relay.
     fn statuses(&self) -> Result<Vec<Status>, FencedError> {
         let subscriptions = self.subscriptions()?.into_iter();
-        let relays = subscriptions.filter(|shard| shard.consumer.starts_with(PREFIX));
+        let relays = subscriptions.filter(|shard| Subscriber::of(&shard.consumer).is_relay());
         relays.map(|shard| status(self, shard)).collect()
     }
 
@@ -212,8 +215,8 @@ pub trait QueueTables: Tables {
 
     /// Is [`Tables::split`] for a name that may be a relay's.
     fn split_any(&mut self, topic: &str, consumer: &str, count: u32) -> Result<(), FencedError> {
-        if consumer.starts_with(PREFIX) {
-            return Err(FencedError::failed(format!(
+        if Subscriber::of(consumer).is_relay() {
+            return Err(Refusal::Invalid.because(format!(
                 "{consumer} is a relay, which has no shards; raise its `at_once` instead"
             )));
         }
@@ -222,9 +225,9 @@ pub trait QueueTables: Tables {
 
     /// Is [`Tables::rename`] for a name that may be a relay's.
     fn rename_any(&mut self, topic: &str, consumer: &str, to: &str) -> Result<(), FencedError> {
-        if consumer.starts_with(PREFIX) != to.starts_with(PREFIX) {
-            return Err(FencedError::failed(format!(
-                "cannot rename {consumer} to {to}; both names must begin with `{PREFIX}`, or neither"
+        if Subscriber::of(consumer).is_relay() != Subscriber::of(to).is_relay() {
+            return Err(Refusal::Invalid.because(format!(
+                "cannot rename {consumer} to {to}; both names must begin with `{RELAY_PREFIX}`, or neither"
             )));
         }
         if self.count(topic, to)?.is_some() {
@@ -268,11 +271,11 @@ fn shard_of(relay: Name<'_>) -> Shard {
 fn check_empty(tables: &(impl QueueTables + ?Sized), relay: Name<'_>) -> Result<(), FencedError> {
     let Name { topic, consumer } = relay;
     let shard = shard_of(relay);
-    let is_behind = consumer.starts_with(PREFIX)
+    let is_behind = Subscriber::of(consumer).is_relay()
         && tables.count(topic, consumer)?.is_some()
         && lowest_offset(tables, &shard)? < tables.head(topic)?;
     if is_behind || tables.has_queues(relay)? {
-        return Err(FencedError::failed(format!(
+        return Err(Refusal::RecordsWait.because(format!(
             "records of {topic} still wait for {consumer}; let it deliver them, or `discard` it"
         )));
     }

@@ -3,8 +3,8 @@
 //! There, an append numbers its own record, and the stamp is also the time of that append.
 
 use super::{
-    Lag, Look, MAX_READ_BYTES, MAX_READ_NUMBERS, MAX_SHARDS, MAX_TRIM_RECORDS, Offset, Read, SPLIT, Shard,
-    Start, StoredRecord,
+    Lag, Look, MAX_READ_BYTES, MAX_READ_NUMBERS, MAX_SHARDS, MAX_TRIM_RECORDS, Offset, Read, Refusal, SPLIT,
+    Shard, Start, StoredRecord,
 };
 use crate::{
     FencedError,
@@ -89,7 +89,7 @@ pub trait Tables {
             return Ok(());
         }
         if self.is_retired(topic, consumer)? {
-            return Err(FencedError::failed(format!(
+            return Err(Refusal::NameTaken.because(format!(
                 "{consumer} was renamed or unsubscribed from {topic}, and would apply its records again; deploy the \
                  program without that name, or free it by `leasehold feed revive`"
             )));
@@ -116,7 +116,7 @@ pub trait Tables {
         let mut positions = Vec::new();
         for key in Shard::keys(topic, consumer, old_count) {
             let Some(row) = self.row(&key)?.filter(|row| row.position != UNDECIDED) else {
-                return Err(FencedError::failed(format!(
+                return Err(Refusal::NoOffset.because(format!(
                     "the consumer {consumer} has no offset in {}; restore that position first",
                     key.source
                 )));
@@ -139,7 +139,7 @@ pub trait Tables {
             (None, Some(_)) => return Ok(()),
             (None, None) => return Err(not_subscribed(topic, consumer)),
             (Some(_), Some(_)) => {
-                return Err(FencedError::failed(format!(
+                return Err(Refusal::NameTaken.because(format!(
                     "{to} is subscribed to {topic} already; choose another name, or unsubscribe it first"
                 )));
             }
@@ -270,7 +270,7 @@ pub fn time_of(stamp: i64) -> SystemTime {
 /// Returns the error for a subscription that does not exist.
 #[must_use]
 pub fn not_subscribed(topic: &str, consumer: &str) -> FencedError {
-    FencedError::failed(format!("{consumer} is not subscribed to {topic}; check both names"))
+    Refusal::NotSubscribed.because(format!("{consumer} is not subscribed to {topic}; check both names"))
 }
 
 /// Returns the keys of all rows that a subscription can have, with those that splits have left.

@@ -1,51 +1,16 @@
-//! Reads the rows that the functions of topics return. All values are text, in forms that no setting changes.
+//! Reads the rows that the functions of topics return.
 
+use crate::postgres::client::{TextRow, parse, unexpected};
 use leasehold_core::{
     FencedError,
     feed::topic::{Lag, Look, Offset, Read, StoredRecord, decode_trace},
 };
-use std::{
-    str::FromStr,
-    time::{Duration, UNIX_EPOCH},
-};
+use std::time::{Duration, UNIX_EPOCH};
 
 pub(super) const LOOK_COLUMNS: &str = "head, has_more, cost_micros, slots";
 pub(super) const READ_COLUMNS: &str = "number, stamp, id, key, value, added_micros, trace, outcome, head";
 pub(super) const LAG_COLUMNS: &str =
     "topic, consumer, records, pg_catalog.date_part('epoch', age)::numeric, shards";
-
-/// A row of a simple query.
-pub(crate) trait TextRow {
-    /// Returns `None` for `NULL`.
-    fn text(&self, column: usize) -> Result<Option<&str>, FencedError>;
-
-    fn optional<T: FromStr>(&self, column: usize) -> Result<Option<T>, FencedError> {
-        self.text(column)?.map(parse).transpose()
-    }
-
-    fn required<T: FromStr>(&self, column: usize) -> Result<T, FencedError> {
-        self.optional(column)?.ok_or_else(unexpected)
-    }
-
-    fn is_true(&self, column: usize) -> bool {
-        matches!(self.text(column), Ok(Some("t")))
-    }
-}
-
-fn parse<T: FromStr>(text: &str) -> Result<T, FencedError> {
-    text.parse().map_err(|_| unexpected())
-}
-
-pub(super) fn unexpected() -> FencedError {
-    FencedError::failed(
-        "a function of topics has given an unexpected answer; run `leasehold doctor --migrate --store URL`",
-    )
-}
-
-/// Returns the only value.
-pub(crate) fn value<T: FromStr>(rows: &[impl TextRow]) -> Result<T, FencedError> {
-    rows.first().ok_or_else(unexpected)?.required(0)
-}
 
 /// Returns an expression for a time or an interval in microseconds, as text.
 pub(super) fn in_micros(column: &str) -> String {

@@ -3,9 +3,10 @@
 use crate::postgres::{objects::Objects, progress::unless};
 use leasehold_core::feed::{
     destination::PAUSED,
-    relay::{CLAIM_RENEWAL, CLAIM_TIME, MAX_COUNTED_ROWS, MAX_ERROR_BYTES, MAX_ROUND_BYTES, PREFIX},
+    relay::{CLAIM_RENEWAL, CLAIM_TIME, MAX_COUNTED_ROWS, MAX_ERROR_BYTES, MAX_ROUND_BYTES},
     topic::{
-        MAX_KEY_BYTES, MAX_NAME_BYTES, MAX_READ_BYTES, MAX_READ_NUMBERS, MAX_SHARDS, MAX_VALUE_BYTES, SPLIT,
+        MAX_KEY_BYTES, MAX_NAME_BYTES, MAX_READ_BYTES, MAX_READ_NUMBERS, MAX_SHARDS, MAX_VALUE_BYTES,
+        RELAY_PREFIX, SPLIT,
     },
 };
 
@@ -60,7 +61,7 @@ pub(crate) fn objects() -> Objects {
         .replace("@max counted@", &MAX_COUNTED_ROWS.to_string())
         .replace("@claim seconds@", &CLAIM_TIME.as_secs().to_string())
         .replace("@renewal seconds@", &CLAIM_RENEWAL.as_secs().to_string())
-        .replace("@relay@", PREFIX)
+        .replace("@relay@", RELAY_PREFIX)
         .replace("@paused@", PAUSED)
         .replace("@split@", SPLIT);
     // A program without topics must start without them, and one with topics names what it lacks.

@@ -1,179 +1,139 @@
-//! The offsets as an operator reads and changes them, for both clients.
+//! The offsets as an operator reads and changes them.
 //!
 //! These statements need no function, so they work for a program without topics. Only a skip needs a table of its own.
 
-use super::{LIMIT_WAIT, Server, TextRow, decode, inspect, text};
+use super::{LIMIT_WAIT, decode, remedy, text};
 use crate::postgres::{
-    idle::limit_idle, may_hide_rows, progress::find_schema, statements::check_writable,
+    client::{self, Client, TextRow},
+    database::GenericDatabase,
+    idle::limit_idle,
+    may_hide_rows,
+    progress::{decode_row, find_schema},
+    statements::check_writable,
     trigger::quote_literal,
 };
 use leasehold_core::{
     FencedError,
     feed::{
         destination::{Key, Row},
-        offsets::{Edit, HiddenRows, Locked, MAX_LISTED_SKIPS, Skip, StoredRow},
+        offsets::{Edit, HiddenRows, Locked, MAX_LISTED_SKIPS, Offsets, Skip, StoredRow},
     },
 };
 use leasehold_postgres_locks::work::FLUSH;
 use std::time::UNIX_EPOCH;
+use tokio_postgres::error::SqlState;
 
 const COLUMNS: &str = Row::COLUMNS;
 /// An operator's transaction holds up all batches, so the server ends it if its client hangs for this long.
 pub(super) const MAX_IDLE_MILLIS: u128 = 5_000;
 
-/// The pool of one client, for a transaction of two requests.
-pub(crate) trait Editor: Server {
-    /// Runs the simple query `begin`, which leaves a transaction open, and then the one that `end` makes of its rows.
-    fn converse<A: Send>(
-        &self,
-        begin: String,
-        end: impl FnOnce(&[Self::Row]) -> (String, A) + Send,
-    ) -> impl Future<Output = Result<A, FencedError>> + Send;
-}
-
-/// Writes the methods of `Offsets` for an [`Editor`].
-macro_rules! offsets_methods {
-    () => {
-        async fn rows(&self, consumer: Option<&str>) -> Result<Vec<StoredRow>, FencedError> {
-            offsets::rows(self, consumer).await
-        }
-
-        async fn skips(&self, consumer: Option<&str>) -> Result<Vec<Skip>, FencedError> {
-            offsets::skips(self, consumer).await
-        }
-
-        async fn may_list_topics(&self) -> Result<bool, FencedError> {
-            offsets::may_call(self, "topic_lags()").await
-        }
-
-        async fn is_sequence_behind(&self) -> Result<Option<bool>, FencedError> {
-            offsets::is_sequence_behind(self).await
-        }
-
-        async fn schema_exists(&self, name: &str) -> Result<bool, FencedError> {
-            offsets::schema_exists(self, name).await
-        }
-
-        async fn is_retired(&self, name: &str, who: &str) -> Result<bool, FencedError> {
-            offsets::is_retired(self, name, who).await
-        }
-
-        async fn edit<A: Send + 'static>(
-            &self,
-            keys: Vec<Key>,
-            topic: Option<String>,
-            decide: impl FnOnce(leasehold_core::feed::offsets::Locked) -> (Edit, A) + Send + 'static,
-        ) -> Result<A, FencedError> {
-            offsets::edit(self, keys, topic, decide).await
-        }
-    };
-}
-pub(crate) use offsets_methods;
-
-/// Returns these columns of a table's rows, or nothing if it does not exist. An error would be in the server's log.
-async fn list<S: Server>(
-    server: &S,
-    columns: String,
-    table: &str,
-    consumer: Option<&str>,
-    order: &str,
-) -> Result<Vec<S::Row>, FencedError> {
-    let table = format!("{}.{table}", server.schema());
-    let is_read_only = true;
-    // A role without the right to the table gets the server's own error below.
-    let select = format!(
-        "pg_catalog.has_table_privilege(id, 'SELECT') AND {}, pg_catalog.quote_ident(CURRENT_USER) \
-         FROM (SELECT pg_catalog.to_regclass({})::pg_catalog.oid) found (id) WHERE id IS NOT NULL",
-        may_hide_rows("id", is_read_only),
-        text(&table)
-    );
-    let Some(found) = inspect(server, select).await?.pop() else { return Ok(Vec::new()) };
-    if found.is_true(0) {
-        return Err(FencedError::failed(HiddenRows { table, role: found.required(1)? }));
+impl<C: Client> Offsets for GenericDatabase<C> {
+    async fn rows(&self, consumer: Option<&str>) -> Result<Vec<StoredRow>, FencedError> {
+        let columns = format!("{COLUMNS}, consumer, source, {}", decode::in_micros("written_at"));
+        self.list(columns, "progress", consumer, "").await?.iter().map(stored_row).collect()
     }
-    let filter = consumer.map(|name| format!("WHERE consumer OPERATOR(pg_catalog.=) {}", text(name)));
-    inspect(server, format!("{columns} FROM {table} {} {order}", filter.unwrap_or_default())).await
+
+    async fn skips(&self, consumer: Option<&str>) -> Result<Vec<Skip>, FencedError> {
+        let columns = format!("{}, {} AS micros", Skip::COLUMNS, decode::in_micros("skipped_at"));
+        let order = format!("ORDER BY skipped_at DESC LIMIT {MAX_LISTED_SKIPS}");
+        let rows = self.list(columns, "progress_skip", consumer, &order).await?;
+        rows.iter()
+            .map(|row| Skip::decode(|index| row.required(index), UNIX_EPOCH + decode::micros(row, 7)?))
+            .collect()
+    }
+
+    async fn may_list_topics(&self) -> Result<bool, FencedError> {
+        self.may_call("topic_lags()").await
+    }
+
+    async fn is_sequence_behind(&self) -> Result<Option<bool>, FencedError> {
+        const CALL: &str = "topic_is_sequence_behind()";
+        if !self.may_call(CALL).await? {
+            return Ok(None);
+        }
+        Ok(Some(client::is_true(&self.inspect(format!("{}.{CALL}", self.schema)).await?)))
+    }
+
+    async fn schema_exists(&self, name: &str) -> Result<bool, FencedError> {
+        Ok(client::is_true(&self.inspect(format!("EXISTS ({})", find_schema(name))).await?))
+    }
+
+    /// Only functions may read the retired names, so this revives the name, and rolls that back.
+    async fn is_retired(&self, topic: &str, consumer: &str) -> Result<bool, FencedError> {
+        if !self.may_call("revive(pg_catalog.text, pg_catalog.text)").await? {
+            return Ok(false);
+        }
+        let call = format!("{}.revive({}, {})", self.schema, text(topic), text(consumer));
+        let sql = format!("{}, {LIMIT_WAIT}; SELECT {call}; BEGIN; ROLLBACK", check_writable());
+        Ok(self.request(None, sql.into()).await?.last().is_some_and(|row| row.is_true(0)))
+    }
+
+    async fn edit<A: Send + 'static>(
+        &self,
+        keys: Vec<Key>,
+        topic: Option<String>,
+        decide: impl FnOnce(Locked) -> (Edit, A) + Send + 'static,
+    ) -> Result<A, FencedError> {
+        let schema = &self.schema;
+        let settings =
+            format!("{}, {FLUSH}, {LIMIT_WAIT}, {}", check_writable(), limit_idle(MAX_IDLE_MILLIS));
+        // The `BEGIN` adopts the statements before it, so a refusal leaves no aborted transaction.
+        let begin =
+            format!("{settings}; {}{}BEGIN", lock_history(schema, topic.as_deref()), lock(schema, &keys));
+        let end = |answer: &[C::Row]| match decode_locked(answer, keys.len()) {
+            Ok(locked) => {
+                let (edit, answer) = decide(locked);
+                (write(schema, &edit), Ok(answer))
+            }
+            Err(error) => ("ROLLBACK".to_owned(), Err(error)),
+        };
+        let remedy = |code: Option<&SqlState>| remedy(schema, code);
+        // The box keeps the client's large future out of those of users.
+        Box::pin(self.client.converse(begin, end, &remedy)).await?
+    }
 }
 
-pub(crate) async fn rows(
-    server: &impl Server,
-    consumer: Option<&str>,
-) -> Result<Vec<StoredRow>, FencedError> {
-    let columns = format!("{COLUMNS}, consumer, source, {}", decode::in_micros("written_at"));
-    list(server, columns, "progress", consumer, "").await?.iter().map(stored_row).collect()
+impl<C: Client> GenericDatabase<C> {
+    /// Returns these columns of a table's rows, or nothing if it does not exist. An error would be in the server's log.
+    async fn list(
+        &self,
+        columns: String,
+        table: &str,
+        consumer: Option<&str>,
+        order: &str,
+    ) -> Result<Vec<C::Row>, FencedError> {
+        let table = format!("{}.{table}", self.schema);
+        let is_read_only = true;
+        // A role without the right to the table gets the server's own error below.
+        let select = format!(
+            "pg_catalog.has_table_privilege(id, 'SELECT') AND {}, pg_catalog.quote_ident(CURRENT_USER) \
+         FROM (SELECT pg_catalog.to_regclass({})::pg_catalog.oid) found (id) WHERE id IS NOT NULL",
+            may_hide_rows("id", is_read_only),
+            text(&table)
+        );
+        let Some(found) = self.inspect(select).await?.pop() else { return Ok(Vec::new()) };
+        if found.is_true(0) {
+            return Err(FencedError::failed(HiddenRows { table, role: found.required(1)? }));
+        }
+        let filter = consumer.map(|name| format!("WHERE consumer OPERATOR(pg_catalog.=) {}", text(name)));
+        self.inspect(format!("{columns} FROM {table} {} {order}", filter.unwrap_or_default())).await
+    }
+
+    /// Returns whether one of our functions exists, and this role may call it.
+    async fn may_call(&self, signature: &str) -> Result<bool, FencedError> {
+        let name = text(&format!("{}.{signature}", self.schema));
+        let select =
+            format!("pg_catalog.has_function_privilege(pg_catalog.to_regprocedure({name}), 'EXECUTE')");
+        Ok(client::is_true(&self.inspect(select).await?))
+    }
 }
 
 fn stored_row(row: &impl TextRow) -> Result<StoredRow, FencedError> {
     Ok(StoredRow {
         key: Key { consumer: row.required(6)?, source: row.required(7)? },
-        row: Row::decode(|index| row.optional(index))?,
+        row: decode_row(row)?,
         written_at: Some(UNIX_EPOCH + decode::micros(row, 8)?),
     })
-}
-
-pub(crate) async fn skips(server: &impl Server, consumer: Option<&str>) -> Result<Vec<Skip>, FencedError> {
-    let columns = format!("{}, {} AS micros", Skip::COLUMNS, decode::in_micros("skipped_at"));
-    let order = format!("ORDER BY skipped_at DESC LIMIT {MAX_LISTED_SKIPS}");
-    let rows = list(server, columns, "progress_skip", consumer, &order).await?;
-    rows.iter()
-        .map(|row| Skip::decode(|index| row.required(index), UNIX_EPOCH + decode::micros(row, 7)?))
-        .collect()
-}
-
-/// Returns whether one of our functions exists, and this role may call it.
-pub(crate) async fn may_call(server: &impl Server, signature: &str) -> Result<bool, FencedError> {
-    let name = text(&format!("{}.{signature}", server.schema()));
-    let select = format!("pg_catalog.has_function_privilege(pg_catalog.to_regprocedure({name}), 'EXECUTE')");
-    Ok(inspect(server, select).await?.first().is_some_and(|row| row.is_true(0)))
-}
-
-pub(crate) async fn is_sequence_behind(server: &impl Server) -> Result<Option<bool>, FencedError> {
-    const CALL: &str = "topic_is_sequence_behind()";
-    if !may_call(server, CALL).await? {
-        return Ok(None);
-    }
-    let rows = inspect(server, format!("{}.{CALL}", server.schema())).await?;
-    Ok(rows.first().map(|row| row.is_true(0)))
-}
-
-pub(crate) async fn schema_exists(server: &impl Server, name: &str) -> Result<bool, FencedError> {
-    let rows = inspect(server, format!("EXISTS ({})", find_schema(name))).await?;
-    Ok(rows.first().is_some_and(|row| row.is_true(0)))
-}
-
-/// Only functions may read the retired names, so this revives the name, and rolls that back.
-pub(crate) async fn is_retired(
-    server: &impl Server,
-    topic: &str,
-    consumer: &str,
-) -> Result<bool, FencedError> {
-    if !may_call(server, "revive(pg_catalog.text, pg_catalog.text)").await? {
-        return Ok(false);
-    }
-    let call = format!("{}.revive({}, {})", server.schema(), text(topic), text(consumer));
-    let sql = format!("{}, {LIMIT_WAIT}; SELECT {call}; BEGIN; ROLLBACK", check_writable());
-    Ok(Box::pin(server.query(sql)).await?.last().is_some_and(|row| row.is_true(0)))
-}
-
-pub(crate) async fn edit<S: Editor, A: Send>(
-    server: &S,
-    keys: Vec<Key>,
-    topic: Option<String>,
-    decide: impl FnOnce(Locked) -> (Edit, A) + Send,
-) -> Result<A, FencedError> {
-    let schema = server.schema();
-    let settings = format!("{}, {FLUSH}, {LIMIT_WAIT}, {}", check_writable(), limit_idle(MAX_IDLE_MILLIS));
-    // The `BEGIN` adopts the statements before it, so a refusal leaves no aborted transaction.
-    let begin = format!("{settings}; {}{}BEGIN", lock_history(schema, topic.as_deref()), lock(schema, &keys));
-    let end = |answer: &[S::Row]| match decode_locked(answer, keys.len()) {
-        Ok(locked) => {
-            let (edit, answer) = decide(locked);
-            (write(schema, &edit), Ok(answer))
-        }
-        Err(error) => ("ROLLBACK".to_owned(), Err(error)),
-    };
-    // The box keeps the client's large future out of those of users.
-    Box::pin(server.converse(begin, end)).await?
 }
 
 /// Returns statements whose last row has the count of trimmed records. That read is a statement of its own, so that its
@@ -190,9 +150,8 @@ fn lock_history(quoted_schema: &str, topic: Option<&str>) -> String {
 /// The answer ends with the count of trimmed records, and then a row for each key.
 fn decode_locked(answer: &[impl TextRow], keys: usize) -> Result<Locked, FencedError> {
     let (before, rows) = answer.split_at(answer.len().saturating_sub(keys));
-    let [_settings, .., trimmed] = before else { return Err(decode::unexpected()) };
-    let rows = rows.iter().map(|row| Row::decode(|index| row.optional(index)));
-    Ok(Locked { rows: rows.collect::<Result<_, _>>()?, trimmed: trimmed.required(0)? })
+    let [_settings, .., trimmed] = before else { return Err(client::unexpected()) };
+    Ok(Locked { rows: rows.iter().map(decode_row).collect::<Result<_, _>>()?, trimmed: trimmed.required(0)? })
 }
 
 /// Returns a statement for each row, so that they are locked in the order in which a split locks them. It creates a

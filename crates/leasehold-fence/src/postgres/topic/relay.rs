@@ -1,77 +1,111 @@
-//! The queues of relays, for both clients: the statements, and what their answers mean.
+//! The queues of relays: the statements, and what their answers mean.
 //!
-//! Keys and errors are parameters, because clients and servers log the text of a statement. All parameters and
-//! columns are text, so that each client needs only one way to send a [`Query`].
+//! Keys and errors are parameters, because clients and servers log the text of a statement.
 
 use super::{
-    LIMIT_WAIT, Server, TextRow, ask,
+    LIMIT_WAIT,
     decode::{self, in_micros},
-    inspect,
     offsets::MAX_IDLE_MILLIS,
-    retire, text,
+    text,
 };
-use crate::postgres::{idle::limit_idle, statements::check_writable};
+use crate::postgres::{
+    Isolation,
+    client::{self, Client, Query, TextRow},
+    database::GenericDatabase,
+    idle::limit_idle,
+    opened::GenericOpened,
+    statements::check_writable,
+};
 use leasehold_core::{
     FencedError,
     feed::{
-        relay::{Delivery, Due, Failure, Outcome, PREFIX, Parked, Round, Status},
-        topic::decode_trace,
+        relay::{Delivery, Due, Failure, Outcome, Parked, Queues, Round, Status},
+        topic::{Subscriber, decode_trace},
     },
 };
 use leasehold_postgres_locks::work::FLUSH;
-use std::{fmt::Write, time::UNIX_EPOCH};
+use std::{
+    fmt::Write,
+    time::{Duration, UNIX_EPOCH},
+};
 
-/// One statement, with parameters of the type `text`.
-pub(crate) struct Query {
-    pub(crate) sql: String,
-    pub(crate) parameters: Vec<Option<String>>,
+impl<C: Client> Queues for GenericDatabase<C> {
+    async fn begin_round(
+        opened: &GenericOpened<C>,
+        timeout: Duration,
+    ) -> Result<C::Transaction, FencedError> {
+        opened.begin_at(Some(Isolation::ReadCommitted), Some(timeout)).await
+    }
+
+    async fn round(&self, tx: &mut C::Transaction, round: Round<'_>) -> Result<Due, FencedError> {
+        due(&self.query_in(tx, round_query(&self.schema, round)).await?)
+    }
+
+    async fn rival(&self, topic: &str, consumer: &str, lease: &str) -> Result<Option<String>, FencedError> {
+        let call =
+            format!("{}.relay_rival({}, {}, {})", self.schema, text(topic), text(consumer), text(lease));
+        self.ask(&[], call).await?.first().map_or(Ok(None), |row| row.optional(0))
+    }
+
+    async fn statuses(&self) -> Result<Vec<Status>, FencedError> {
+        let select = format!(
+            "topic, consumer, parked_keys, {}, {} FROM {}.relay_statuses()",
+            in_micros("due_for"),
+            in_micros("failing_for"),
+            self.schema
+        );
+        self.inspect(select).await?.iter().map(status).collect()
+    }
+
+    async fn parked(&self, topic: &str, consumer: &str, limit: usize) -> Result<Vec<Parked>, FencedError> {
+        let schema = &self.schema;
+        let select = format!(
+            "key, id, {}, failures, {}, error, {schema}.relay_waiting(queue, key) FROM {schema}.relay_parked({}, {}, {})",
+            in_micros("added_at"),
+            in_micros("due"),
+            text(topic),
+            text(consumer),
+            bigint(limit)
+        );
+        self.inspect(select).await?.iter().map(parked_key).collect()
+    }
+
+    async fn retry(&self, topic: &str, consumer: &str, key: Option<&str>) -> Result<u64, FencedError> {
+        let call = format!("relay_retry({}, $1)", names(topic, consumer));
+        client::value(&self.change_with(call, &[key]).await?)
+    }
+
+    async fn skip(&self, topic: &str, consumer: &str, key: &str, id: &str) -> Result<bool, FencedError> {
+        let call = format!("relay_skip({}, $1, $2::pg_catalog.uuid)", names(topic, consumer));
+        client::value(&self.change_with(call, &[Some(key), uuid(id)]).await?)
+    }
+
+    async fn discard(&self, topic: &str, consumer: &str) -> Result<bool, FencedError> {
+        Ok(client::is_true(
+            &self.retire_name(topic, format!("relay_discard({})", names(topic, consumer))).await?,
+        ))
+    }
 }
 
-/// The pool of one client, for statements with parameters.
-pub(crate) trait Parameterized: Server {
-    type TypedRow: TextRow + Send;
-
-    /// Runs the simple query `begin`, which leaves a transaction open, and then `query`, and commits.
-    fn commit_query(
+impl<C: Client> GenericDatabase<C> {
+    /// Like [`change`](Self::change), for a call with parameters.
+    async fn change_with(
         &self,
-        begin: String,
-        query: Query,
-    ) -> impl Future<Output = Result<Vec<Self::TypedRow>, FencedError>> + Send;
+        call: String,
+        parameters: &[Option<&str>],
+    ) -> Result<Vec<C::Row>, FencedError> {
+        // The `BEGIN` adopts the statements before it, so a refusal leaves no aborted transaction.
+        let begin =
+            format!("{}, {FLUSH}, {LIMIT_WAIT}, {}; BEGIN", check_writable(), limit_idle(MAX_IDLE_MILLIS));
+        let sql = format!("SELECT {}.{call}::pg_catalog.text", self.schema);
+        let query = Query::new(sql, parameters.iter().map(|value| value.map(str::to_owned)));
+        self.request(Some(begin), query).await
+    }
 }
-
-/// Writes the methods of `Queues` that need only a [`Parameterized`].
-macro_rules! queues_methods {
-    () => {
-        async fn rival(&self, name: &str, who: &str, lease: &str) -> Result<Option<String>, FencedError> {
-            relay::rival(self, name, who, lease).await
-        }
-
-        async fn statuses(&self) -> Result<Vec<Status>, FencedError> {
-            relay::statuses(self).await
-        }
-
-        async fn parked(&self, name: &str, who: &str, limit: usize) -> Result<Vec<Parked>, FencedError> {
-            relay::parked(self, name, who, limit).await
-        }
-
-        async fn retry(&self, name: &str, who: &str, key: Option<&str>) -> Result<u64, FencedError> {
-            relay::retry(self, name, who, key).await
-        }
-
-        async fn skip(&self, name: &str, who: &str, key: &str, id: &str) -> Result<bool, FencedError> {
-            relay::skip(self, name, who, key, id).await
-        }
-
-        async fn discard(&self, name: &str, who: &str) -> Result<bool, FencedError> {
-            relay::discard(self, name, who).await
-        }
-    };
-}
-pub(crate) use queues_methods;
 
 /// Returns the first two arguments of the functions that users call too.
 fn names(topic: &str, consumer: &str) -> String {
-    format!("{}, {}", text(topic), text(consumer.strip_prefix(PREFIX).unwrap_or(consumer)))
+    format!("{}, {}", text(topic), text(Subscriber::of(consumer).name()))
 }
 
 fn bigint(count: usize) -> i64 {
@@ -101,7 +135,7 @@ fn uuid(id: &str) -> Option<&str> {
 /// Returns the statement of a round. [`due`] reads its answer.
 ///
 /// An argument sets the name of the lease, because only arguments are certain to be evaluated before the call.
-pub(crate) fn round(quoted_schema: &str, round: Round<'_>) -> Query {
+fn round_query(quoted_schema: &str, round: Round<'_>) -> Query {
     let Round { topic, consumer, lease, outcomes, after, last, probes, running, places, retry_places } =
         round;
     let sql = format!(
@@ -131,10 +165,10 @@ pub(crate) fn round(quoted_schema: &str, round: Round<'_>) -> Query {
         array(running.iter().map(Some)),
         lease.to_owned(),
     ];
-    Query { sql, parameters: parameters.map(Some).into() }
+    Query::new(sql, parameters.map(Some))
 }
 
-pub(crate) fn due(rows: &[impl TextRow]) -> Result<Due, FencedError> {
+fn due(rows: &[impl TextRow]) -> Result<Due, FencedError> {
     Ok(Due {
         deliveries: rows.iter().map(delivery).collect::<Result<_, _>>()?,
         has_more: rows.last().map_or(Ok(false), |row| row.required(7))?,
@@ -153,27 +187,6 @@ fn delivery(row: &impl TextRow) -> Result<Delivery, FencedError> {
     })
 }
 
-pub(crate) async fn rival(
-    server: &impl Server,
-    topic: &str,
-    consumer: &str,
-    lease: &str,
-) -> Result<Option<String>, FencedError> {
-    let call =
-        format!("{}.relay_rival({}, {}, {})", server.schema(), text(topic), text(consumer), text(lease));
-    ask(server, &[], call).await?.first().map_or(Ok(None), |row| row.optional(0))
-}
-
-pub(crate) async fn statuses(server: &impl Server) -> Result<Vec<Status>, FencedError> {
-    let select = format!(
-        "topic, consumer, parked_keys, {}, {} FROM {}.relay_statuses()",
-        in_micros("due_for"),
-        in_micros("failing_for"),
-        server.schema()
-    );
-    inspect(server, select).await?.iter().map(status).collect()
-}
-
 fn status(row: &impl TextRow) -> Result<Status, FencedError> {
     Ok(Status {
         topic: row.required(0)?,
@@ -182,24 +195,6 @@ fn status(row: &impl TextRow) -> Result<Status, FencedError> {
         due_for: decode::micros(row, 3)?,
         failing_for: decode::micros(row, 4)?,
     })
-}
-
-pub(crate) async fn parked(
-    server: &impl Server,
-    topic: &str,
-    consumer: &str,
-    limit: usize,
-) -> Result<Vec<Parked>, FencedError> {
-    let schema = server.schema();
-    let select = format!(
-        "key, id, {}, failures, {}, error, {schema}.relay_waiting(queue, key) FROM {schema}.relay_parked({}, {}, {})",
-        in_micros("added_at"),
-        in_micros("due"),
-        text(topic),
-        text(consumer),
-        bigint(limit)
-    );
-    inspect(server, select).await?.iter().map(parked_key).collect()
 }
 
 fn parked_key(row: &impl TextRow) -> Result<Parked, FencedError> {
@@ -212,47 +207,4 @@ fn parked_key(row: &impl TextRow) -> Result<Parked, FencedError> {
         error: row.optional(5)?.unwrap_or_default(),
         waiting: row.required(6)?,
     })
-}
-
-/// Like [`change`](super::change), for a call with parameters.
-async fn change_with<S: Parameterized>(
-    server: &S,
-    call: String,
-    parameters: &[Option<&str>],
-) -> Result<Vec<S::TypedRow>, FencedError> {
-    // The `BEGIN` adopts the statements before it, so a refusal leaves no aborted transaction.
-    let begin =
-        format!("{}, {FLUSH}, {LIMIT_WAIT}, {}; BEGIN", check_writable(), limit_idle(MAX_IDLE_MILLIS));
-    let query = Query {
-        sql: format!("SELECT {}.{call}::pg_catalog.text", server.schema()),
-        parameters: parameters.iter().map(|value| value.map(str::to_owned)).collect(),
-    };
-    // The box keeps the client's large future out of those of users.
-    Box::pin(server.commit_query(begin, query)).await
-}
-
-pub(crate) async fn retry(
-    server: &impl Parameterized,
-    topic: &str,
-    consumer: &str,
-    key: Option<&str>,
-) -> Result<u64, FencedError> {
-    let call = format!("relay_retry({}, $1)", names(topic, consumer));
-    decode::value(&change_with(server, call, &[key]).await?)
-}
-
-pub(crate) async fn skip(
-    server: &impl Parameterized,
-    topic: &str,
-    consumer: &str,
-    key: &str,
-    id: &str,
-) -> Result<bool, FencedError> {
-    let call = format!("relay_skip({}, $1, $2::pg_catalog.uuid)", names(topic, consumer));
-    decode::value(&change_with(server, call, &[Some(key), uuid(id)]).await?)
-}
-
-pub(crate) async fn discard(server: &impl Server, topic: &str, consumer: &str) -> Result<bool, FencedError> {
-    let rows = retire(server, topic, format!("relay_discard({})", names(topic, consumer))).await?;
-    Ok(rows.first().is_some_and(|row| row.is_true(0)))
 }

@@ -1,14 +1,14 @@
-//! The offset of a relay. It is a consumer without a handler: the same machine loads its row, reads its source and
-//! reports its stalls, and the relay's round takes the place of a batch.
+//! Keeps the offset of a relay.
 //!
-//! A round needs an accepted position, but no read. So a gap stops the copying, and not the calls.
+//! A relay reads its topic as a consumer does, and so needs the same handling of rows, gaps, stalls and pauses. It
+//! cannot be a consumer with a handler, because a handler runs only for new records. A relay also needs a transaction,
+//! a *round*, whenever calls have ended or are due, even while a gap stops the reading. So [`Copier`] drives a
+//! [`Runner`] step by step, keeps what a read has found, and lets the relay decide when a round commits that.
 
-use super::{IS_OPENED, Runner, STOP_POLL, Steps, begin_failure};
+use super::{Begun, IS_OPENED, Runner, Steps, begin_failure};
 use crate::{
     BoxError, Term,
-    feed::{
-        Handler, failure::Failure, machine::Step, partition::Halt, settings::Settings, transaction::commit,
-    },
+    feed::{Colocated, Handler, failure::Failure, partition::Halt, settings::Settings, transaction::commit},
     observe::resources::cause_of,
 };
 use futures_util::FutureExt;
@@ -21,7 +21,7 @@ use leasehold_core::{
         topic::Offset,
     },
 };
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 use tokio::time::{Instant, timeout};
 
 pub(crate) struct Copier<D: Queues, S> {
@@ -60,11 +60,12 @@ impl<D: Queues, S: Source> Copier<D, S> {
         term: Term,
         name: String,
         source: S,
+        colocated: Arc<dyn Colocated<D>>,
         database: D,
         poll: Duration,
     ) -> Result<Self, BoxError> {
         let settings = Settings { batch: MAX_COPIED_RECORDS, poll, woken_poll: poll, ..Settings::default() };
-        let runner = Runner::new(term, name, settings, source, database, NoHandler)?;
+        let runner = Runner::new(term, name, settings, source, Some(colocated), database, NoHandler)?;
         Ok(Self { runner, pause: None, batch: None })
     }
 
@@ -108,26 +109,14 @@ impl<D: Queues, S: Source> Copier<D, S> {
 
     /// Returns the pause before the next step.
     async fn take_step(&mut self) -> Result<Duration, BoxError> {
-        let runner = &mut self.runner;
-        runner.partition.term.check()?;
-        runner.is_quiet = false;
-        if runner.partition.is_stopping() && !runner.has_doubt() {
-            return Ok(STOP_POLL);
-        }
-        let result = match runner.partition.machine.next_step(Instant::now()) {
-            Step::Load => runner.load().await,
-            Step::Idle => {
-                runner.partition.on_idle();
-                Ok(())
+        let result = match self.runner.begin_step().await? {
+            Begun::Done(pause) => return Ok(pause),
+            Begun::Resume => {
+                self.runner.check_position().map(|()| self.runner.partition.machine.on_resumed())
             }
-            Step::Report(row) => runner.report(row).await,
-            Step::Refuse(failure) => Err(failure.into()),
-            Step::Start => runner.start().await,
-            Step::Resume => runner.check_position().map(|()| runner.partition.machine.on_resumed()),
-            Step::Consume { limit } => self.find_records(limit).await,
+            Begun::Consume { limit } => self.find_records(limit).await,
         };
-        self.runner.partition.on_step(result)?;
-        Ok(self.runner.partition.machine.take_pause())
+        self.runner.partition.end_step(result)
     }
 
     async fn find_records(&mut self, limit: usize) -> Result<(), Halt> {
@@ -148,7 +137,13 @@ impl<D: Queues, S: Source> Copier<D, S> {
         Ok(())
     }
 
-    /// Runs a round, whose `after` and `last` are set here, to the records of the last read. Call it only while this
+    /// Returns the numbers between which the next round copies: the offset, and the last record of the last read.
+    pub(crate) fn range(&self) -> (u64, u64) {
+        let after = number_of(&self.runner.partition.machine.row().position);
+        (after, self.batch.as_ref().map_or(after, |batch| number_of(&batch.last)))
+    }
+
+    /// Runs a round that copies the present [range](Self::range). Call it only while this
     /// [is ready](Self::is_ready). Unless the round `is_needed`, a stop does not wait for the database.
     pub(crate) async fn round(&mut self, round: Round<'_>, is_needed: bool) -> Result<RoundEnd, BoxError> {
         let halt = match self.commit_round(round, is_needed).await {
@@ -163,28 +158,26 @@ impl<D: Queues, S: Source> Copier<D, S> {
             Halt::Conflict => RoundEnd::Failed("its offset or its subscription was changed".to_owned()),
             Halt::Stopping | Halt::Fatal(_) => RoundEnd::Skipped,
         };
-        self.runner.partition.on_step(Err(halt))?;
         // The relay has its own pause after a failed round, and the row must be loaded before the next.
-        self.runner.partition.machine.take_pause();
+        self.runner.partition.end_step(Err(halt))?;
         self.pause = None;
         Ok(end)
     }
 
     async fn commit_round(&mut self, round: Round<'_>, is_needed: bool) -> Result<Due, Halt> {
-        let Runner { partition, database, opened, source, batch_in_doubt, .. } = &mut self.runner;
+        let Runner { partition, opened, .. } = &mut self.runner;
         let limit = partition.settings.timeout;
         let batch = self.batch.take();
         let row = match &batch {
             Some(batch) => partition.next_batch_row(&batch.last),
             None => partition.machine.row().clone(),
         };
-        let after = number_of(&partition.machine.row().position);
-        let round = Round { after, last: number_of(&row.position), ..round };
 
         let opened = opened.as_ref().expect(IS_OPENED);
         let begin = async { D::begin_round(opened, limit).await.map_err(begin_failure) };
         let tx = if is_needed { begin.await? } else { partition.unless_stopping(begin).await? };
-        let mut tx = Runner::<D, S, NoHandler, ()>::swap(partition, source, database, tx, &row).await?;
+        let mut tx = self.runner.swap(tx, &row).await?;
+        let Runner { partition, database, batch_in_doubt, .. } = &mut self.runner;
         let due = timeout(limit, database.round(&mut tx, round))
             .await
             .map_err(|_| Failure::new(Cause::Database, format!("a round got no answer within {limit:?}")))?
