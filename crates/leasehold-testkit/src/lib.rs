@@ -42,6 +42,8 @@ pub mod consul;
 #[cfg(unix)]
 pub mod etcd;
 pub mod faults;
+#[doc(hidden)]
+pub mod feeds;
 pub mod fenced;
 mod fixtures;
 #[cfg(unix)]

@@ -16,6 +16,8 @@ macro_rules! under_trouble {
     };
 }
 
+#[cfg(all(feature = "postgres", feature = "sqlite"))]
+mod feeds;
 #[cfg(feature = "file")]
 mod file;
 #[cfg(all(feature = "file", feature = "idempotent", feature = "object"))]

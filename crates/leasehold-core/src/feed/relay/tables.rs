@@ -140,6 +140,13 @@ pub trait QueueTables: Tables {
                 relay.consumer, relay.topic
             )));
         }
+        let next = round.after + 1;
+        if round.last >= next && self.entries(round.topic, next, 1)?.pop().is_none_or(|entry| entry.number != next) {
+            return Err(FencedError::unknown(format!(
+                "the record {next} of the topic {} was trimmed before it was copied",
+                round.topic
+            )));
+        }
         let now = self.now()?;
         store_outcomes(self, relay, round.outcomes, now)?;
         copy(self, relay, round.after, round.last, now)?;

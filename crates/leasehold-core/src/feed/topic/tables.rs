@@ -100,9 +100,8 @@ pub trait Tables {
         };
         for key in Shard::keys(topic, consumer, count) {
             // An offset that has outlived its subscription still says what was applied.
-            if self.row(&key)?.is_none_or(|row| row.unpaused_position() == UNDECIDED) {
-                self.set_row(&key, Some(Row::at(after.to_string())))?;
-            }
+            let kept = self.row(&key)?.filter(|row| Offset::parse(row.unpaused_position()).is_some());
+            self.set_row(&key, Some(Row::at(kept.map_or_else(|| after.to_string(), |row| row.position))))?;
         }
         self.set_count(topic, consumer, Some(count))
     }
@@ -132,11 +131,13 @@ pub trait Tables {
         self.set_count(topic, consumer, Some(count))
     }
 
-    /// Moves a subscription and its rows to the name `to`.
+    /// Moves a subscription and its positions to the name `to`. A stall stays behind, because the new name's worker
+    /// reports its own.
     fn rename(&mut self, topic: &str, consumer: &str, to: &str) -> Result<(), FencedError> {
         let count = match (self.count(topic, consumer)?, self.count(topic, to)?) {
             (Some(count), None) => count,
             (None, Some(_)) => return Ok(()),
+            (Some(_), Some(_)) if consumer == to => return Ok(()),
             (None, None) => return Err(not_subscribed(topic, consumer)),
             (Some(_), Some(_)) => {
                 return Err(Refusal::NameTaken.because(format!(
@@ -144,9 +145,9 @@ pub trait Tables {
                 )));
             }
         };
-        for (old, new) in all_keys(topic, consumer).zip(all_keys(topic, to)) {
-            let row = self.row(&old)?;
-            self.set_row(&new, row)?;
+        for (old, new) in Shard::keys(topic, consumer, count).zip(Shard::keys(topic, to, count)) {
+            let position = self.row(&old)?.map_or_else(|| UNDECIDED.to_owned(), |row| row.position);
+            self.set_row(&new, Some(Row::at(position)))?;
         }
         self.unsubscribe(topic, consumer)?;
         self.revive(topic, to)?;

@@ -105,73 +105,6 @@ fn assert_refused<A>(result: Result<A, FencedError>, reason: &str) {
 }
 
 #[tokio::test]
-async fn only_the_outcome_of_a_first_record_lets_the_next_one_begin() {
-    let leader = Leader::new("abaa").await;
-    let due = leader.round(Round { last: 4, ..ROUND }).await;
-    assert_eq!(names(&due), "a1 b2");
-    let a1 = success(&due.deliveries[0]);
-    let running = ["b".to_owned()];
-
-    let id_of_a3 = leader.app.ask("SELECT id FROM leasehold_record WHERE number = 3");
-    let strangers = [
-        Outcome { id: "of a lost record".to_owned(), ..a1.clone() },
-        Outcome { number: 3, id: id_of_a3, ..a1.clone() },
-    ];
-    assert_eq!(names(&leader.round(Round { running: &running, ..at(4, &strangers) }).await), "a1");
-    let outcomes = [a1];
-    for _ in 0..2 {
-        assert_eq!(names(&leader.round(Round { running: &running, ..at(4, &outcomes) }).await), "a3");
-    }
-}
-
-#[tokio::test]
-async fn retries_wait_for_their_time_and_then_come_first_within_their_places() {
-    let leader = Leader::new("abcdea").await;
-    let due = leader.round(Round { last: 6, ..ROUND }).await;
-    let waits = [3, 1, 2].map(|minutes| Duration::from_mins(10 * minutes));
-    let failures = Vec::from_iter(due.deliveries.iter().zip(waits).map(|(row, wait)| failure(row, wait)));
-    assert_eq!(names(&leader.round(at(6, &failures)).await), "d4 e5");
-    assert_eq!(names(&leader.round(Round { probes: 1, ..at(6, &[]) }).await), "b2 d4 e5");
-
-    leader.age().await;
-    let due = leader.round(Round { places: 3, retry_places: 2, ..at(6, &[]) }).await;
-    assert_eq!((names(&due).as_str(), due.deliveries[0].failures), ("b2 c3 d4", 1));
-    assert_eq!(names(&leader.round(Round { places: 1, ..at(6, &[]) }).await), "b2");
-    assert_eq!(names(&leader.round(Round { places: 0, ..at(6, &[]) }).await), "");
-}
-
-#[tokio::test]
-async fn a_rewind_replays_each_key_in_order_before_its_waiting_rows() {
-    let leader = Leader::new("abab").await;
-    let due = leader.round(Round { last: 4, ..ROUND }).await;
-    let due = leader.round(at(4, &Vec::from_iter(due.deliveries.iter().map(success)))).await;
-    assert_eq!(names(&due), "a3 b4");
-
-    leader.age().await;
-    assert_eq!(names(&leader.round(at(0, &[])).await), "");
-    assert_eq!(leader.status().await.due_for, Duration::ZERO, "no record could be tried");
-    assert_eq!(names(&leader.round(Round { last: 1, ..ROUND }).await), "a1");
-    let rows = "SELECT count(*) || ' ' || count(due) FROM leasehold_delivery";
-    assert_eq!(leader.app.ask(rows), "3 2");
-    let late = [success(&due.deliveries[0])];
-    assert_eq!(names(&leader.round(Round { after: 1, ..at(4, &late) }).await), "a1 b2");
-    assert_eq!(leader.app.ask(rows), "4 2");
-}
-
-#[tokio::test]
-async fn a_round_ends_after_four_megabytes() {
-    let leader = Leader::new("").await;
-    let largest = "x".repeat((1 << 20) - 2);
-    for key in ["a", "b", "c", "d", "e"] {
-        leader.app.database.topic("orders").send(key, &largest).await.unwrap();
-    }
-    let due = leader.round(Round { last: 5, ..ROUND }).await;
-    assert_eq!((names(&due).as_str(), due.has_more), ("a1 b2 c3 d4", true));
-    let due = leader.round(at(5, &Vec::from_iter(due.deliveries.iter().map(success)))).await;
-    assert_eq!((names(&due).as_str(), due.has_more), ("e5", false));
-}
-
-#[tokio::test]
 async fn a_relay_is_failing_from_the_first_failure_after_a_success() {
     let leader = Leader::new("abcd").await;
     let database = &leader.app.database;
@@ -198,15 +131,6 @@ async fn a_relay_is_failing_from_the_first_failure_after_a_success() {
         assert!(database.skip("orders", HOOKS, &row.key, &row.id).await.unwrap());
     }
     assert_eq!(hours().await, [0, 0, 0]);
-}
-
-#[tokio::test]
-async fn a_repeated_failure_does_not_undo_a_retry() {
-    let leader = Leader::new("a").await;
-    let outcomes = [failure(&leader.round(Round { last: 1, ..ROUND }).await.deliveries[0], HOUR)];
-    assert_eq!(names(&leader.round(at(1, &outcomes)).await), "");
-    assert_eq!(leader.app.database.retry("orders", HOOKS, Some("a")).await.unwrap(), 1);
-    assert_eq!(names(&leader.round(at(1, &outcomes)).await), "a1");
 }
 
 #[tokio::test]

@@ -348,7 +348,7 @@ async fn subscriptions_change_only_as_asked_and_each_call_can_be_repeated() {
     for _ in 0..2 {
         app.orders.rename("a", "b").await.unwrap();
     }
-    assert_eq!(app.ask(rows), "b 0/1 split, b 0/2 1, b 1/2 1, c 0/1 0");
+    assert_eq!(app.ask(rows), "b 0/2 1, b 1/2 1, c 0/1 0");
     let lags = app.orders.lags().await.unwrap().into_iter().map(|lag| (lag.consumer.unwrap(), lag.records));
     assert_eq!(Vec::from_iter(lags), [("b".to_owned(), 0), ("c".to_owned(), 1)]);
 
@@ -385,17 +385,6 @@ async fn a_shard_goes_on_at_once_after_a_long_stretch_and_a_trim_takes_several_s
     app.execute("UPDATE leasehold_progress SET position = '25000' WHERE source LIKE '%0/2'").await;
     assert_eq!(app.orders.trim(Duration::MAX).await.unwrap(), 0);
     assert_eq!(app.orders.trim(Duration::from_hours(1)).await.unwrap(), 24_999);
-}
-
-#[tokio::test]
-async fn a_read_ends_after_four_megabytes() {
-    let app = App::new().await;
-    let largest = "x".repeat((1 << 20) - 2);
-    for _ in 0..6 {
-        app.database.topic("orders").send("", &largest).await.unwrap();
-    }
-    let read = app.database.read(&whole_topic(), BEGINNING, 100).await.unwrap();
-    assert!(matches!(read, Read::Records { records, passed: None, head: 6 } if records.len() == 4));
 }
 
 #[tokio::test(start_paused = true)]

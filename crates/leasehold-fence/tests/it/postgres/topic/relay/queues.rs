@@ -10,7 +10,7 @@ use super::{
 use crate::postgres::support::{Adapter, client, server};
 use leasehold_core::feed::{
     relay::{Outcome, Queues, Round},
-    topic::{Log, Start, random_id},
+    topic::{Log, random_id},
 };
 use leasehold_fence::postgres::{Identifier, marks_sql};
 use leasehold_testkit::{run_cases, steps::eventually};
@@ -24,48 +24,15 @@ async fn the_queues_keep_their_rules(adapter: Adapter) {
     let server = serializable_server().await;
     let rounds = async || Rounds::new(Stage::new(&server, adapter).await).await;
     run_cases!(
-        only_first_rows_are_due_and_retries_get_only_their_places(rounds().await),
         a_repeated_or_mistaken_outcome_changes_nothing(rounds().await),
-        large_values_end_a_round(rounds().await),
-        a_rewind_replays_in_order_and_later_rows_wait(rounds().await),
-        a_record_that_is_trimmed_after_its_read_fails_the_round(rounds().await),
         the_offset_of_a_relay_without_a_queue_does_not_move(rounds().await),
         the_status_tells_failures_from_successes_and_skips(rounds().await),
-        a_rename_moves_the_queues_and_only_discard_drops_them(rounds().await),
         a_relay_is_not_unsubscribed_while_a_record_follows_its_offset(rounds().await),
         one_lease_at_a_time_has_calls_under_way(rounds().await),
         an_operator_waits_for_a_round_and_sees_its_rows(rounds().await),
         a_row_that_is_corrected_during_a_round_becomes_due(rounds().await),
         each_mistake_names_its_remedy(rounds().await),
     );
-}
-
-async fn only_first_rows_are_due_and_retries_get_only_their_places(rounds: Rounds<'_>) {
-    rounds.produce("abcdaab");
-    let calls = rounds.run(round(0, 6, &[])).await;
-    assert_eq!(names(&calls), "a1 b2 c3 d4");
-    let stored = rounds.stage.server.sql("SELECT id, value FROM leasehold.topic_record WHERE number = 1");
-    assert_eq!(format!("{}|{}", calls[0].id, calls[0].value), stored);
-    assert!(calls[0].added_at.elapsed().unwrap() < HOUR);
-
-    let outcomes = [
-        success(&calls[0]),
-        failure(&calls[1], "down", HOUR),
-        failure(&calls[2], "down", Duration::ZERO),
-        failure(&calls[3], "down", Duration::ZERO),
-    ];
-    let calls = rounds.run(round(6, 7, &outcomes)).await;
-    assert_eq!((names(&calls), calls[0].failures, calls[2].failures), ("c3 d4 a5".into(), 1, 0));
-    let idle = round(7, 7, &[]);
-    for (round, wanted) in [
-        (Round { retry_places: 1, ..idle }, "c3 a5"),
-        (Round { places: 1, ..idle }, "c3"),
-        (Round { places: 0, ..idle }, ""),
-        (Round { running: &["a".into(), "c".into()], places: 1, ..idle }, "d4"),
-        (Round { probes: 1, ..idle }, "c3 d4 b2 a5"),
-    ] {
-        assert_eq!(names(&rounds.run(round).await), wanted);
-    }
 }
 
 async fn a_repeated_or_mistaken_outcome_changes_nothing(rounds: Rounds<'_>) {
@@ -84,45 +51,6 @@ async fn a_repeated_or_mistaken_outcome_changes_nothing(rounds: Rounds<'_>) {
     assert_eq!(rounds.retry(Some("b")).await.unwrap(), 1);
     assert_eq!(names(&rounds.run(round(4, 4, &outcomes)).await), "b4 a2");
     assert_eq!(rounds.stage.server.sql(QUEUED), "3");
-}
-
-async fn large_values_end_a_round(rounds: Rounds<'_>) {
-    rounds.stage.server.sql("SELECT produce(n::text, repeat('x', 1000000)) FROM generate_series(1, 7) n");
-    rounds.number();
-    let due = rounds.try_run(round(0, 7, &[])).await.unwrap();
-    assert_eq!((due.deliveries.len(), due.has_more), (5, true));
-    let running: Vec<_> = due.deliveries.into_iter().map(|call| call.key).collect();
-    let due = rounds.try_run(Round { running: &running, ..round(7, 7, &[]) }).await.unwrap();
-    assert_eq!((due.deliveries.len(), due.has_more), (2, false));
-}
-
-async fn a_rewind_replays_in_order_and_later_rows_wait(rounds: Rounds<'_>) {
-    rounds.produce("aaaab");
-    let first = rounds.run(round(0, 5, &[])).await;
-    let second = rounds.run(round(5, 5, &[success(&first[0])])).await.pop().unwrap();
-    let third = rounds.run(round(5, 5, &[success(&second)])).await.pop().unwrap();
-    rounds.run(round(5, 5, &[failure(&third, "down", Duration::ZERO)])).await;
-
-    rounds.stage.server.sql("UPDATE leasehold.progress SET position = '0'");
-    assert_eq!(names(&rounds.run(round(0, 0, &[])).await), "");
-    assert_eq!(rounds.status().await.due_for, Duration::ZERO, "no row can be tried");
-    assert_eq!(names(&rounds.run(round(0, 1, &[])).await), "a1");
-    // The third record is no longer the first row, so the late outcome of its call does not count.
-    assert_eq!(names(&rounds.run(round(1, 1, &[success(&third), success(&first[0])])).await), "");
-    assert_eq!(names(&rounds.run(round(1, 3, &[])).await), "a2");
-    let calls = rounds.run(round(3, 5, &[success(&second)])).await;
-    assert_eq!((names(&calls), calls[0].failures), ("a3 b5".into(), 0));
-    assert_eq!(rounds.stage.server.sql(QUEUED), "3");
-}
-
-async fn a_record_that_is_trimmed_after_its_read_fails_the_round(rounds: Rounds<'_>) {
-    rounds.produce("aaa");
-    rounds.stage.server.sql(
-        "UPDATE leasehold.progress SET position = '2'; SELECT leasehold.trim('orders', '0');
-         UPDATE leasehold.progress SET position = '0'",
-    );
-    let error = rounds.try_run(round(0, 3, &[])).await.unwrap_err();
-    assert!(error.is_unknown() && error.to_string().contains("trimmed"), "{error}");
 }
 
 async fn the_offset_of_a_relay_without_a_queue_does_not_move(rounds: Rounds<'_>) {
@@ -173,37 +101,6 @@ async fn the_status_tells_failures_from_successes_and_skips(rounds: Rounds<'_>) 
     assert_eq!([rounds.stage.call(&skip), rounds.stage.call(&skip)], ["t", "f"]);
     assert!(!rounds.skip("a", "no id").await.unwrap());
     assert_eq!(names(&rounds.run(round(6, 6, &[])).await), "b2 a5");
-}
-
-async fn a_rename_moves_the_queues_and_only_discard_drops_them(rounds: Rounds<'_>) {
-    let server = rounds.stage.server;
-    rounds.produce("aab");
-    let calls = rounds.run(round(0, 3, &[])).await;
-    with_client!(&rounds.db, db => {
-        db.subscribe("orders", "relay:mail", 1, Start::First).await.unwrap();
-        rounds.run(Round { consumer: "relay:mail", ..round(0, 3, &[]) }).await;
-        for _ in 0..2 {
-            db.rename("orders", HOOKS, "relay:new").await.unwrap();
-        }
-        let renamed = rounds.run(Round { consumer: "relay:new", ..round(3, 3, &[success(&calls[0])]) }).await;
-        assert_eq!(names(&renamed), "b3 a2");
-        for error in [rounds.retry(None).await.unwrap_err(), db.parked("orders", HOOKS, 1).await.unwrap_err()] {
-            assert!(!error.is_unknown() && error.to_string().contains("no relay hooks"), "{error}");
-        }
-
-        let error = db.unsubscribe("orders", "relay:new").await.unwrap_err();
-        assert!(!error.is_unknown() && error.to_string().contains("discard"), "{error}");
-        for was_subscribed in [true, false] {
-            assert_eq!(db.discard("orders", "relay:new").await.unwrap(), was_subscribed);
-        }
-        assert_eq!(server.sql(QUEUED), "3", "the other relay keeps its rows");
-        db.discard("orders", "relay:mail").await.unwrap();
-        db.revive("orders", HOOKS).await.unwrap();
-        db.subscribe("orders", HOOKS, 1, Start::Next).await.unwrap();
-        assert!(db.unsubscribe("orders", HOOKS).await.unwrap());
-        assert!(db.statuses().await.unwrap().is_empty());
-    });
-    assert_eq!(server.sql("SELECT count(*) FROM leasehold.progress"), "0");
 }
 
 async fn a_relay_is_not_unsubscribed_while_a_record_follows_its_offset(rounds: Rounds<'_>) {

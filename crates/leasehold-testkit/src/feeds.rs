@@ -1,0 +1,51 @@
+//! The contract of a database that has offsets, topics and relays.
+//!
+//! Their rules are written twice: in SQL for PostgreSQL, where other languages call them too, and in Rust for SQLite
+//! and the test cluster. Users simulate on one and deploy on the other, so the two must agree. [`assert_contract`] has
+//! a case for each rule, and [`transcript`] finds the differences that nobody has thought of.
+//!
+//! Each case and each seed has a topic of its own, so all can share one database. What only one database does, such
+//! as locks, rights and plans, is tested beside that database.
+
+mod queues;
+mod random;
+mod subject;
+mod subscriptions;
+
+pub use random::{assert_same, transcript};
+
+use leasehold_core::feed::relay::Queues;
+use subject::Subject;
+
+macro_rules! run {
+    ($database:ident, $opened:ident; $($module:ident::$case:ident)*) => {$(
+        println!("case {}", stringify!($case));
+        let topic = format!("{:.60}", stringify!($case));
+        Box::pin($module::$case(Subject::new($database, $opened, topic))).await;
+    )*};
+}
+
+/// Runs all cases. `opened` is `database` as a term has opened it.
+pub async fn assert_contract<D: Queues>(database: &D, opened: &D::Handle) {
+    run! { database, opened;
+        subscriptions::a_subscription_begins_where_it_asks_and_only_once
+        subscriptions::each_shard_reads_its_own_keys_in_order
+        subscriptions::a_read_ends_after_four_megabytes
+        subscriptions::an_offset_moves_only_from_its_position_to_a_record_of_the_topic
+        subscriptions::a_split_gives_each_shard_the_offset_of_its_parent
+        subscriptions::a_rename_moves_offsets_and_pauses_but_no_stall
+        subscriptions::a_retired_name_is_not_subscribed_until_it_is_revived
+        subscriptions::a_trim_keeps_what_any_shard_may_need
+        subscriptions::an_edit_stores_its_rows_and_its_skip
+        queues::only_the_outcome_of_a_first_record_lets_the_next_one_begin
+        queues::retries_wait_for_their_time_and_then_come_first_within_their_places
+        queues::a_repeated_failure_does_not_undo_a_retry
+        queues::a_round_ends_after_four_megabytes
+        queues::a_rewind_replays_in_order_and_later_rows_wait
+        queues::a_record_that_is_trimmed_after_its_read_fails_the_round
+        queues::an_operator_lists_retries_and_skips_parked_keys
+        queues::one_lease_at_a_time_has_calls_under_way
+        queues::a_rename_moves_the_queues_and_only_discard_drops_them
+        queues::a_relay_is_not_unsubscribed_while_a_record_follows_its_offset
+    }
+}

@@ -1,0 +1,145 @@
+//! The cases for records, subscriptions and offsets.
+
+use super::subject::{HOUR, Subject, after, describe};
+use leasehold_core::feed::{
+    destination::Row,
+    offsets::{Edit, Skip},
+    relay::Queues,
+    topic::{MAX_VALUE_BYTES, Offset, Read, Refusal, Start, time_of},
+};
+use std::time::Duration;
+
+pub(super) async fn a_subscription_begins_where_it_asks_and_only_once<D: Queues>(s: Subject<'_, D>) {
+    s.produce("aa").await;
+    assert_eq!(s.lags().await, "/0 2", "a topic that nobody reads has a lag too");
+    s.subscribe("late", 1, Start::Next).await;
+    s.subscribe("late", 4, Start::First).await;
+    s.subscribe("early", 2, Start::First).await;
+    assert_eq!(s.rows().await, "early 0/2 0, early 1/2 0, late 0/1 2");
+    assert_eq!(s.lags().await, "early/2 2, late/1 0");
+    for (consumer, count) in [("late", Some(1)), ("other", None)] {
+        assert_eq!(s.database.count(&s.topic, consumer).await.expect("a count"), count);
+    }
+}
+
+pub(super) async fn each_shard_reads_its_own_keys_in_order<D: Queues>(s: Subject<'_, D>) {
+    s.produce("adada").await;
+    for (index, from, limit, wanted) in [
+        (0, 0, 9, "a1 a3 a5 passed 5 of 5"),
+        (1, 0, 9, "d2 d4 passed 5 of 5"),
+        (0, 1, 1, "a3 of 5"),
+        (1, 4, 9, "passed 5 of 5"),
+        (1, 5, 9, "of 5"),
+        (1, 6, 9, "diverged"),
+    ] {
+        assert_eq!(describe(&s.read(&s.shard("c", index, 2), after(from), limit).await), wanted);
+    }
+    let of_lost_commit = Offset { number: 2, stamp: Some(1) };
+    assert_eq!(describe(&s.read(&s.shard("c", 0, 1), of_lost_commit, 9).await), "diverged");
+}
+
+pub(super) async fn a_read_ends_after_four_megabytes<D: Queues>(s: Subject<'_, D>) {
+    for _ in 0..5 {
+        s.send("a", &format!("\"{}\"", "x".repeat(MAX_VALUE_BYTES - 2))).await;
+    }
+    assert_eq!(describe(&s.read(&s.shard("c", 0, 1), after(0), 100).await), "a1 a2 a3 a4 of 5");
+}
+
+pub(super) async fn an_offset_moves_only_from_its_position_to_a_record_of_the_topic<D: Queues>(s: Subject<'_, D>) {
+    s.subscribe("c", 1, Start::First).await;
+    s.produce("aa").await;
+    let shard = s.shard("c", 0, 1);
+    let Read::Records { records, .. } = s.read(&shard, after(0), 9).await else { panic!("no records") };
+    let [first, second] = [records[0].offset, records[1].offset];
+    assert!(!s.advance(&shard, "1", second).await, "the position is another");
+    assert!(!s.advance(&shard, "0", Offset { stamp: Some(1), ..first }).await, "I36: the record is another");
+    assert!(s.advance(&shard, "0", first).await);
+    assert_eq!(s.rows().await, "c 0/1 1");
+
+    s.database.split(&s.topic, "c", 2).await.expect("a split");
+    assert!(!s.advance(&shard, "split", second).await, "I36: the shard was replaced");
+}
+
+pub(super) async fn a_split_gives_each_shard_the_offset_of_its_parent<D: Queues>(s: Subject<'_, D>) {
+    s.produce("aaa").await;
+    s.subscribe("c", 2, Start::Next).await;
+    let second = s.shard("c", 1, 2).key();
+    s.set_row(second.clone(), Row::at("?")).await;
+    s.assert_refused(s.database.split(&s.topic, "c", 4).await, Refusal::NoOffset);
+    s.assert_refused(s.database.split(&s.topic, "other", 4).await, Refusal::NotSubscribed);
+
+    s.set_row(second, Row::at("~paused 1")).await;
+    for count in [4, 4, 1] {
+        s.database.split(&s.topic, "c", count).await.expect("a split can be repeated");
+    }
+    let rows = "c 0/2 split, c 0/4 3, c 1/2 split, c 1/4 ~paused 1, c 2/4 3, c 3/4 ~paused 1";
+    assert_eq!((s.rows().await.as_str(), s.lags().await.as_str()), (rows, "c/4 2"));
+}
+
+pub(super) async fn a_rename_moves_offsets_and_pauses_but_no_stall<D: Queues>(s: Subject<'_, D>) {
+    s.produce("aa").await;
+    s.subscribe("old", 1, Start::Next).await;
+    s.subscribe("taken", 1, Start::First).await;
+    s.database.split(&s.topic, "old", 2).await.expect("a split");
+    s.set_row(s.shard("old", 0, 2).key(), Row { cause: Some("record".to_owned()), ..Row::at("1") }).await;
+    s.set_row(s.shard("old", 1, 2).key(), Row::at("~paused 2")).await;
+
+    s.assert_refused(s.database.rename(&s.topic, "old", "taken").await, Refusal::NameTaken);
+    s.assert_refused(s.database.rename(&s.topic, "other", "new").await, Refusal::NotSubscribed);
+    s.assert_refused(s.database.rename(&s.topic, "old", "relay:new").await, Refusal::Invalid);
+    for (consumer, to) in [("old", "old"), ("old", "new"), ("old", "new")] {
+        s.database.rename(&s.topic, consumer, to).await.expect("a rename can be repeated");
+    }
+    assert_eq!(s.rows().await, "new 0/2 1, new 1/2 ~paused 2, taken 0/1 0");
+}
+
+pub(super) async fn a_retired_name_is_not_subscribed_until_it_is_revived<D: Queues>(s: Subject<'_, D>) {
+    s.subscribe("first", 1, Start::First).await;
+    s.database.rename(&s.topic, "first", "second").await.expect("a rename");
+    for was_subscribed in [true, false] {
+        assert_eq!(s.database.unsubscribe(&s.topic, "second").await.expect("an answer"), was_subscribed);
+    }
+    assert_eq!(s.rows().await, "");
+    for name in ["first", "second"] {
+        s.assert_refused(s.database.subscribe(&s.topic, name, 1, Start::First).await, Refusal::NameTaken);
+        assert!(s.database.is_retired(&s.topic, name).await.expect("an answer"));
+    }
+    for was_retired in [true, false] {
+        assert_eq!(s.database.revive(&s.topic, "first").await.expect("an answer"), was_retired);
+    }
+    // A worker that has outlived its subscription leaves a row.
+    s.load(&s.shard("first", 0, 1).key()).await;
+    s.subscribe("first", 1, Start::First).await;
+    s.database.rename(&s.topic, "first", "second").await.expect("a retired name can be renamed to");
+    assert_eq!(s.rows().await, "second 0/1 0");
+}
+
+pub(super) async fn a_trim_keeps_what_any_shard_may_need<D: Queues>(s: Subject<'_, D>) {
+    let trim = async |age| s.database.trim(&s.topic, age).await.expect("a trim");
+    s.produce("aaaaaa").await;
+    assert_eq!(trim(Duration::ZERO).await, 0, "a later consumer may need all");
+    s.subscribe("c", 2, Start::Next).await;
+    assert_eq!(trim(HOUR).await, 0);
+    for (position, deleted) in [("?", 0), ("7", 0), ("4@1", 0), ("~paused 3", 2), ("6", 3)] {
+        s.set_row(s.shard("c", 1, 2).key(), Row::at(position)).await;
+        assert_eq!(trim(Duration::ZERO).await, deleted, "I36: {position}");
+    }
+    assert_eq!(describe(&s.read(&s.shard("c", 0, 1), after(0), 9).await), "trimmed to 5");
+    assert_eq!(describe(&s.read(&s.shard("c", 0, 1), after(5), 9).await), "a6 passed 6 of 6");
+}
+
+pub(super) async fn an_edit_stores_its_rows_and_its_skip<D: Queues>(s: Subject<'_, D>) {
+    s.produce("aaa").await;
+    s.subscribe("editor", 1, Start::Next).await;
+    s.database.trim(&s.topic, Duration::ZERO).await.expect("a trim");
+    let keys = vec![s.shard("editor", 0, 1).key(), s.shard("editor", 0, 2).key()];
+    let texts = ["editor", &keys[0].source, "3", "4", "record", "it's \"bad\" \\", "ann"];
+    let skip = Skip::new(texts.map(str::to_owned), time_of(1_767_225_600_000_000));
+    let row = Row { error: Some("it's \\".to_owned()), ..Row::at("4") };
+    let edit = Edit { rows: vec![(keys[0].clone(), row.clone())], skip: Some(skip.clone()) };
+
+    let locked = s.database.edit(keys.clone(), Some(s.topic.clone()), |locked| (edit, locked)).await.expect("an edit");
+    assert_eq!((locked.rows[1].position.as_str(), locked.trimmed), ("?", 2));
+    assert_eq!(s.database.peek(&keys[0]).await.expect("a row"), Some(row));
+    assert_eq!(s.database.skips(Some("editor")).await.expect("the skips"), [skip]);
+}
