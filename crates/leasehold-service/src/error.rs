@@ -168,12 +168,6 @@ pub enum Reason {
     /// The replica that owns the entity could not use its database in time.
     #[error("the leader cannot use its database: {0}")]
     Database(String),
-    /// The given replica holds the lease, but its release of leasehold is too old to be called.
-    #[error(
-        "replica {0} leads, but runs a release of leasehold before 0.1.12, which cannot be called; stop or \
-         upgrade that replica"
-    )]
-    Outdated(ReplicaId),
 }
 
 impl Reason {
@@ -200,7 +194,6 @@ impl Reason {
             Self::Protocol { .. } => "protocol",
             Self::Turn(_) => "turn",
             Self::Database(_) => "database",
-            Self::Outdated(_) => "outdated",
         }
     }
 
@@ -218,7 +211,6 @@ impl Reason {
                 | Self::Layout(_)
                 | Self::Turn(_)
                 | Self::Database(_)
-                | Self::Outdated(_)
         )
     }
 }

@@ -98,7 +98,7 @@ impl Recipient {
 pub(crate) struct Envelope {
     pub(crate) is_cast: bool,
     /// The caller's timeout in its wire encoding, which is 75% of the real value: 20 s is sent as 15 s.
-    /// Release 0.1.12 sends and expects this encoding. [`Self::timeout`] recovers the real value.
+    /// Release 0.2.0 sends and expects this encoding. [`Self::timeout`] recovers the real value.
     pub(crate) wait: Duration,
     pub(crate) trace: TraceContext,
     pub(crate) metadata: Option<Arc<Metadata>>,
@@ -193,10 +193,7 @@ pub(crate) struct TermInfo {
     pub(crate) waited_ms: u64,
 }
 
-/// What a leader supports. A caller needs all of it, and refuses a leader that lacks any.
-///
-/// A leader must send each flag. A caller of release 0.1.12 takes a missing one for `false`, and then uses
-/// methods that are not served.
+/// What a leader supports. A caller of release 0.2.0 refuses a leader that does not send each flag.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct Features {

@@ -1,7 +1,7 @@
 //! Lets fencing tokens follow this host's wall clock where the store reports no time of day, as on SQLite and
 //! etcd. Otherwise a restored store, or a second one, would issue the same tokens again.
 //!
-//! This clock only raises tokens. Hosts may disagree, and 0.1.12 only counts. So the counter and the
+//! This clock only raises tokens. Hosts may disagree, and a clock may be set back. So the counter and the
 //! [floor](super::floor) of forgotten names keep tokens rising, and nothing is removed by the age of its token.
 
 mod platform;

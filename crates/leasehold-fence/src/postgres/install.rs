@@ -60,12 +60,8 @@ pub(crate) const LOCK: &str =
     "SELECT pg_catalog.pg_advisory_xact_lock(pg_catalog.hashtextextended('leasehold marks', 0))";
 
 /// Returns the tables and functions of marks.
-///
-/// Release 0.1.12 puts its own functions back if it misses one of their bodies. So no body may change while a
-/// rolling deploy from that release is supported.
 pub(crate) fn marks() -> Objects {
     let files = [
-        include_str!("former_bodies.sql"),
         include_str!("marks.sql"),
         include_str!("queue.sql"),
         include_str!("guards.sql"),
@@ -75,7 +71,7 @@ pub(crate) fn marks() -> Objects {
     ];
     Objects {
         name: "marks",
-        revision: 2,
+        revision: 3,
         script: files.concat().replace("@holders@", &holders("l.virtualtransaction = ANY (xacts)")),
         public_functions: &["highest"],
         // Functions without a stamp serve too, if they have the queue.

@@ -166,3 +166,6 @@ REVOKE ALL ON TABLE @schema@.mark FROM PUBLIC;
 REVOKE ALL ON FUNCTION @schema@.fenced(pg_catalog.text, pg_catalog.text, bigint), @schema@.guard() FROM PUBLIC;
 -- They can do nothing that their caller cannot.
 GRANT EXECUTE ON FUNCTION @schema@.fenced(pg_catalog.varchar, pg_catalog.text, bigint), @schema@.create_guards TO PUBLIC;
+
+-- Schemas of revision 2 and earlier can have these copies of former functions, which nothing calls.
+DROP FUNCTION IF EXISTS @schema@.fenced_0_1_3(text, text, bigint), @schema@.guard_0_1_3();

@@ -54,5 +54,6 @@ async fn sqlx_keeps_the_contract_and_answers_as_sqlite_does_also_at_serializable
     let server = server().await;
     with_roles(&server).sql("ALTER ROLE app SET default_transaction_isolation = serializable");
     let pool = sqlx::postgres::PgPoolOptions::new().max_connections(2).connect_lazy(&url_of(&server, "app"));
-    Box::pin(assert_contract_and_answers_of_sqlite(leasehold_fence::sqlx::Database::new(pool.unwrap()))).await;
+    Box::pin(assert_contract_and_answers_of_sqlite(leasehold_fence::sqlx::Database::new(pool.unwrap())))
+        .await;
 }

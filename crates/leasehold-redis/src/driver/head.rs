@@ -1,4 +1,4 @@
-//! Reads the head of a roster, and wakes the nodes in it. Both scripts read the whole hash, because 0.1.12
+//! Reads the head of a roster, and wakes the nodes in it. Both scripts read the whole hash, because 0.2.0
 //! would maintain no index.
 
 use super::{MAX_ENTRIES_PER_SCRIPT, RedisDriver, in_order_of_creation};

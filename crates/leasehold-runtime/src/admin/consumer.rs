@@ -94,9 +94,6 @@ impl<D: Topics> ConsumerAdmin<D> {
     /// grows. A [`prepare`](crate::feed::Handler::prepare) can still run once, and a relay finishes the calls that it
     /// has begun. A partition that runs for the very first time afterwards is not paused, unless it is a topic's.
     ///
-    /// A consumer of 0.1.12 does not know pauses. It passes the position `~paused …` to its source, and stalls when
-    /// that refuses it.
-    ///
     /// # Errors
     /// Those of [all methods](Self).
     pub async fn pause(&self) -> Result<Vec<Change>, AdminError> {

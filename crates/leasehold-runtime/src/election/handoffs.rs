@@ -321,7 +321,7 @@ fn progress_report(request_id: Option<HandoffId>, progress: Progress) -> News {
             let is_unconfirmed = handover.is_start_unconfirmed();
             let Handover { id, ending, took, gap } = handover;
             let mut news = News::of(request_id.unwrap_or(id), &Step::Ended(ending), took, gap);
-            // An unconfirmed start is sent as `done` with a reason, because 0.1.12 would not
+            // An unconfirmed start is sent as `done` with a reason, because 0.2.0 would not
             // recognize a new final step.
             if is_unconfirmed {
                 news.why = Some("its worker was still starting when the time was over".into());

@@ -39,7 +39,7 @@ use std::{
 };
 use tokio::{sync::watch, time::sleep};
 
-/// The priority of the hold. It is that of the members of 0.1.12, so that neither release overtakes the other.
+/// The priority of the hold. It is that of the members of 0.2.0, so that neither release overtakes the other.
 const PRIORITY: i32 = i32::MAX - 1;
 
 /// The configuration of a [`GroupHold`].

@@ -13,7 +13,7 @@ use crate::{
     method::Descriptor,
     readiness::Readiness,
     server::Server,
-    wire::{Features, Hint, ProbeMode, Recipient, TermInfo},
+    wire::{Hint, ProbeMode, Recipient, TermInfo},
 };
 use futures_util::{StreamExt, stream::FuturesUnordered};
 use leasehold::{
@@ -151,8 +151,7 @@ impl Client {
                     reason @ (Reason::Version { .. }
                     | Reason::Protocol { .. }
                     | Reason::Layout(_)
-                    | Reason::Database(_)
-                    | Reason::Outdated(_)),
+                    | Reason::Database(_)),
                 ) => return Err(reason),
                 // The first process is the newest, and so the likeliest leader. Report only its error.
                 Err(reason) if index == 0 => newest_process_error = reason,
@@ -237,8 +236,7 @@ impl Client {
         result.unwrap_or_else(|_| Err(endpoint.timeout_error()))
     }
 
-    /// Asks `endpoint` whether it serves the term. A leader that is too old is refused here, where
-    /// nothing has been delivered to it.
+    /// Asks `endpoint` whether it serves the term.
     async fn probe(&self, endpoint: &Endpoint, search: Search<'_>) -> Result<(Link, TermInfo), Reason> {
         let Search { lease, leader, protocol, mode, .. } = search;
         let to = Recipient {
@@ -250,9 +248,6 @@ impl Client {
         };
         let link = Link::new(self.connect(endpoint).await?, to)?;
         let info = endpoint.disconnect_if_wrong_process(link.probe(mode).await).await?;
-        if info.features != Features::ALL {
-            return Err(Reason::Outdated(leader.replica.clone()));
-        }
         Ok((link, info))
     }
 

@@ -21,7 +21,9 @@ pub(super) async fn only_the_outcome_of_a_first_record_lets_the_next_one_begin<D
     let calls = begin(&s, "abaa").await;
     assert_eq!(names(&calls), "a1 b2");
     let running = ["b".to_owned()];
-    let run = async |outcomes: &[Outcome]| names(&s.run(Round { running: &running, ..s.round(HOOKS, 4, 4, outcomes) }).await);
+    let run = async |outcomes: &[Outcome]| {
+        names(&s.run(Round { running: &running, ..s.round(HOOKS, 4, 4, outcomes) }).await)
+    };
 
     let first = success(&calls[0]);
     let strangers = [
@@ -36,7 +38,9 @@ pub(super) async fn only_the_outcome_of_a_first_record_lets_the_next_one_begin<D
     }
 }
 
-pub(super) async fn retries_wait_for_their_time_and_then_come_first_within_their_places<D: Queues>(s: Subject<'_, D>) {
+pub(super) async fn retries_wait_for_their_time_and_then_come_first_within_their_places<D: Queues>(
+    s: Subject<'_, D>,
+) {
     let calls = begin(&s, "abcde").await;
     let waits = [2 * HOUR, HOUR, Duration::ZERO, Duration::ZERO];
     let failures = Vec::from_iter(calls.iter().zip(waits).map(|(call, wait)| failure(call, wait)));
@@ -119,7 +123,10 @@ pub(super) async fn an_operator_lists_retries_and_skips_parked_keys<D: Queues>(s
 
     s.assert_refused(s.database.parked(&s.topic, "relay:other", 1).await, Refusal::NotSubscribed);
     s.assert_refused(s.database.retry(&s.topic, "relay:other", None).await, Refusal::NotSubscribed);
-    s.assert_refused(s.database.skip(&s.topic, "relay:other", "a", &calls[0].id).await, Refusal::NotSubscribed);
+    s.assert_refused(
+        s.database.skip(&s.topic, "relay:other", "a", &calls[0].id).await,
+        Refusal::NotSubscribed,
+    );
 }
 
 pub(super) async fn one_lease_at_a_time_has_calls_under_way<D: Queues>(s: Subject<'_, D>) {
@@ -153,11 +160,17 @@ pub(super) async fn a_rename_moves_the_queues_and_only_discard_drops_them<D: Que
     for was_subscribed in [true, false] {
         assert_eq!(s.database.discard(&s.topic, "relay:new").await.expect("an answer"), was_subscribed);
     }
-    assert_eq!(names(&s.run(s.round("relay:mail", 3, 3, &[])).await), "a1 b3", "the other relay keeps its rows");
+    assert_eq!(
+        names(&s.run(s.round("relay:mail", 3, 3, &[])).await),
+        "a1 b3",
+        "the other relay keeps its rows"
+    );
     assert_eq!(s.rows().await, "relay:mail 0/1 3");
 }
 
-pub(super) async fn a_relay_is_not_unsubscribed_while_a_record_follows_its_offset<D: Queues>(s: Subject<'_, D>) {
+pub(super) async fn a_relay_is_not_unsubscribed_while_a_record_follows_its_offset<D: Queues>(
+    s: Subject<'_, D>,
+) {
     s.subscribe(HOOKS, 1, Start::First).await;
     s.produce("a").await;
     s.assert_refused(s.database.unsubscribe(&s.topic, HOOKS).await, Refusal::RecordsWait);

@@ -154,7 +154,8 @@ impl<D: Queues> Run<'_, D> {
         }
         let running = Vec::from_iter(self.pick(&[None, None, Some("a")]).map(str::to_owned));
         let probes = self.pick(&[0, 0, KEYS.len()]);
-        let round = Round { running: &running, probes, ..self.s.round(relay, offset.number, last, &outcomes) };
+        let round =
+            Round { running: &running, probes, ..self.s.round(relay, offset.number, last, &outcomes) };
         let result = self.s.try_run(round).await.map(|due| {
             self.calls = due.deliveries;
             self.calls.sort_by_key(|call| call.number);
@@ -166,10 +167,15 @@ impl<D: Queues> Run<'_, D> {
     async fn state(&self) -> String {
         let Subject { database, topic, .. } = &self.s;
         let mut parked = Vec::new();
-        for status in database.statuses().await.expect("the statuses").iter().filter(|status| status.topic == *topic) {
+        for status in
+            database.statuses().await.expect("the statuses").iter().filter(|status| status.topic == *topic)
+        {
             let keys = database.parked(topic, &status.consumer, usize::MAX).await.expect("the keys");
             assert_eq!(status.parked_keys, keys.len() as u64);
-            parked.extend(keys.iter().map(|key| format!("{} {} {}/{}", status.consumer, key.key, key.failures, key.waiting)));
+            parked.extend(
+                keys.iter()
+                    .map(|key| format!("{} {} {}/{}", status.consumer, key.key, key.failures, key.waiting)),
+            );
         }
         parked.sort();
         format!("rows: {}; lags: {}; parked: {}", self.s.rows().await, self.s.lags().await, parked.join(", "))

@@ -89,7 +89,9 @@ impl<'a, D: Queues> Subject<'a, D> {
     pub(super) async fn rows(&self) -> String {
         let mut rows = Vec::new();
         for stored in self.database.rows(None).await.expect("the rows are listed") {
-            let Some(shard) = Shard::of(&stored.key).filter(|shard| shard.topic == self.topic) else { continue };
+            let Some(shard) = Shard::of(&stored.key).filter(|shard| shard.topic == self.topic) else {
+                continue;
+            };
             let position = stored.row.position.split('@').next().unwrap_or_default();
             let stall = stored.row.cause.map(|cause| format!(" ({cause})")).unwrap_or_default();
             rows.push(format!("{} {}/{} {position}{stall}", shard.consumer, shard.index, shard.count));
@@ -110,7 +112,13 @@ impl<'a, D: Queues> Subject<'a, D> {
     }
 
     /// Returns a round of a relay that copies the records between two numbers.
-    pub(super) fn round<'b>(&'b self, consumer: &'b str, after: u64, last: u64, outcomes: &'b [Outcome]) -> Round<'b> {
+    pub(super) fn round<'b>(
+        &'b self,
+        consumer: &'b str,
+        after: u64,
+        last: u64,
+        outcomes: &'b [Outcome],
+    ) -> Round<'b> {
         Round {
             topic: &self.topic,
             consumer,

@@ -45,7 +45,9 @@ pub(super) async fn a_read_ends_after_four_megabytes<D: Queues>(s: Subject<'_, D
     assert_eq!(describe(&s.read(&s.shard("c", 0, 1), after(0), 100).await), "a1 a2 a3 a4 of 5");
 }
 
-pub(super) async fn an_offset_moves_only_from_its_position_to_a_record_of_the_topic<D: Queues>(s: Subject<'_, D>) {
+pub(super) async fn an_offset_moves_only_from_its_position_to_a_record_of_the_topic<D: Queues>(
+    s: Subject<'_, D>,
+) {
     s.subscribe("c", 1, Start::First).await;
     s.produce("aa").await;
     let shard = s.shard("c", 0, 1);
@@ -138,7 +140,8 @@ pub(super) async fn an_edit_stores_its_rows_and_its_skip<D: Queues>(s: Subject<'
     let row = Row { error: Some("it's \\".to_owned()), ..Row::at("4") };
     let edit = Edit { rows: vec![(keys[0].clone(), row.clone())], skip: Some(skip.clone()) };
 
-    let locked = s.database.edit(keys.clone(), Some(s.topic.clone()), |locked| (edit, locked)).await.expect("an edit");
+    let locked =
+        s.database.edit(keys.clone(), Some(s.topic.clone()), |locked| (edit, locked)).await.expect("an edit");
     assert_eq!((locked.rows[1].position.as_str(), locked.trimmed), ("?", 2));
     assert_eq!(s.database.peek(&keys[0]).await.expect("a row"), Some(row));
     assert_eq!(s.database.skips(Some("editor")).await.expect("the skips"), [skip]);

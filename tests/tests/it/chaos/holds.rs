@@ -1,6 +1,5 @@
 //! Sharers, writers and holds of two names in either order run through random faults, beside sharers and a writer of the
-//! last release, a sharer of release 0.1.8, which knows no barriers, and a writer of release 0.1.7, which knows
-//! no shared terms.
+//! last release.
 
 mod fleet;
 mod history;

@@ -141,7 +141,9 @@ pub trait QueueTables: Tables {
             )));
         }
         let next = round.after + 1;
-        if round.last >= next && self.entries(round.topic, next, 1)?.pop().is_none_or(|entry| entry.number != next) {
+        if round.last >= next
+            && self.entries(round.topic, next, 1)?.pop().is_none_or(|entry| entry.number != next)
+        {
             return Err(FencedError::unknown(format!(
                 "the record {next} of the topic {} was trimmed before it was copied",
                 round.topic

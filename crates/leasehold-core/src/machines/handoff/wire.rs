@@ -38,7 +38,7 @@ pub const MAX_REMAINING: Duration = Duration::from_hours(48);
 pub const MAX_STAY: Duration = Duration::from_hours(24 * 7);
 
 const KIND_PREFIX: &str = "handoff.";
-/// This kind lacks [`KIND_PREFIX`], because 0.1.12 sends and expects it in this spelling.
+/// This kind lacks [`KIND_PREFIX`], because 0.2.0 sends and expects it in this spelling.
 const WARMING_UP: &str = "handoff-warming-up";
 
 /// Why a message could not be read. It had no effect.

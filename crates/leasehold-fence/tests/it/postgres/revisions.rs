@@ -95,19 +95,14 @@ async fn an_upgrade_lets_the_server_inline_the_wait_limit() {
     assert!(!is_called());
 }
 
-/// That release puts its functions back, or fails for lack of rights, if it misses one of their bodies. It reads the
-/// settings only of those that have their owner's rights.
 #[tokio::test]
 #[ignore = "needs PostgreSQL"]
-async fn an_upgrade_keeps_every_body_of_0_1_12_and_waits_for_no_job() {
-    const BODIES: &str =
-        "SELECT md5(string_agg(concat(proname, CASE WHEN prosecdef THEN proconfig END, prosrc), '' ORDER BY oid)) FROM pg_proc
-        WHERE pronamespace = 'leasehold'::regnamespace
-          AND oid < coalesce(to_regproc('leasehold.marks_revision')::oid, 4294967295::oid)";
+async fn an_upgrade_waits_for_no_job_and_drops_the_copies_of_former_functions() {
+    const COPIES: &str = "SELECT count(*) FROM pg_proc WHERE proname IN ('fenced_0_1_3', 'guard_0_1_3')";
     let server = server().await;
     for adapter in ADAPTERS {
         restore(&server, WITHOUT_REVISIONS);
-        let released = server.sql(BODIES);
+        assert_eq!(server.sql(COPIES), "2");
         assert_starts_change_nothing(&server, &["app"]).await;
         server.sql("ALTER ROLE keeper SET default_transaction_read_only = on");
         assert_starts_change_nothing(&server, &["keeper"]).await;
@@ -119,26 +114,7 @@ async fn an_upgrade_keeps_every_body_of_0_1_12_and_waits_for_no_job() {
         job.batch_execute("COMMIT").await.unwrap();
 
         assert_ne!(server.sql(REVISION), "0");
-        assert_eq!(server.sql(BODIES), released);
-    }
-}
-
-/// Release 0.1.12 runs on the functions of 0.1.3 if its role may not replace them. At its next start it looks for
-/// their bodies, and without them it fails.
-#[tokio::test]
-#[ignore = "needs PostgreSQL"]
-async fn a_migration_keeps_the_bodies_of_0_1_3_for_0_1_12() {
-    const COPIES: &str =
-        "SELECT string_agg(concat_ws(' ', pg_get_function_arguments(oid), proowner::regrole, md5(prosrc)),
-        '; ' ORDER BY proname) FROM pg_proc WHERE proname IN ('fenced_0_1_3', 'guard_0_1_3')";
-    let server = server().await;
-    restore(&server, WITHOUT_REVISIONS);
-    let released = server.sql(COPIES);
-    for role in ["keeper", "postgres"] {
-        restore(&server, "f1cb9cc");
-        install(Adapter::Tokio, &server, role).await.unwrap();
-        server.sql(&marks_sql(&schema()));
-        assert_eq!(server.sql(COPIES), released);
+        assert_eq!(server.sql(COPIES), "0");
     }
 }
 

@@ -240,28 +240,6 @@ async fn an_address_is_announced_as_the_release_announced_it() {
 }
 
 #[tokio::test]
-async fn a_leader_that_lacks_a_feature_of_the_release_is_refused_and_gets_only_probes() {
-    for feature in ["takes_streams", "takes_parts", "paces_events", "filters_events"] {
-        let recorded = fixture("wire.jsonl").replace(&format!(r#"\"{feature}\":true,"#), "");
-        let mut server = Server::bind().await;
-        let streams = server.streams();
-        let probes = recorded.lines().filter(|line| line.contains("/Probe"));
-        server.replay(probes.map(|line| serde_json::from_str(line).unwrap()).collect());
-        let node = node(&store_with(&fixture("entries.txt"), server.address).await, "caller").await;
-        let network = listen(&node, None).await;
-
-        // A refusal that waited for the timeout would outlast the test.
-        let echo = proxy::<Request>(&network, 1).timeout(100 * PATIENCE);
-        let reason = within(echo.subscribe()).await.expect_err(feature);
-        assert!(
-            reason.to_string().contains("replica a leads, but runs a release of leasehold before 0.1.12")
-        );
-        assert_eq!(within(echo.ask(Request::User)).await, Err(NotDelivered(reason)));
-        assert!(streams.is_empty(), "{feature}");
-    }
-}
-
-#[tokio::test]
 async fn requests_that_only_older_releases_send_are_refused() {
     let store = Arc::default();
     let node = node(&store, "a").await;

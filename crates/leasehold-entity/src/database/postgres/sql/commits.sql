@@ -6,7 +6,7 @@
 -- previous number. A part whose numbers are equal only asks for its row.
 -- * `s_` are states, `a_` alarms, and `r_` receipts. Each names its part by its position. A state without a version is deleted, and so
 -- is an alarm without a delay. `_millis` count from now.
--- * `p_` are ignored. Release 0.1.12 passes them.
+-- * `p_` are ignored. Release 0.2.0 passes them.
 --
 -- A restore in one transaction locks the tables in another order. The time limit ends the commit before that is taken for a deadlock.
 CREATE OR REPLACE FUNCTION @schema@.commit_batch(
@@ -336,7 +336,7 @@ BEGIN
 END $$;
 
 -- Follows one of the functions above in the same statement, and appends the entries of the parts that it has written.
--- An entry expires after `y_millis`, but not before the stored entry before it. `y_earliest` is ignored. Release 0.1.12 passes it.
+-- An entry expires after `y_millis`, but not before the stored entry before it. `y_earliest` is ignored. Release 0.2.0 passes it.
 -- An empty array stands for one of only NULLs.
 CREATE OR REPLACE FUNCTION @schema@.append_history(unwritten bigint[], y_part bigint[], y_kind text[], y_key text[], y_sequence bigint[],
   y_trigger text[], y_variant text[], y_sender_kind text[], y_sender_key text[], y_trace_id text[], y_recorded text[], y_millis bigint[],

@@ -11,7 +11,7 @@ END $$;
 
 -- Visits the first message of each mailbox behind a position, and then finds the keys with due timers, which have no slot here. It
 -- costs one probe for each mailbox, and one for each slot of another replica. `running` and `full_keys` are ignored.
--- Release 0.1.12 passes them.
+-- Release 0.2.0 passes them.
 CREATE OR REPLACE FUNCTION @schema@.due_messages(of_kind text, shard_count bigint, shards bigint[], after_slot bigint, after_key text,
   except_keys text[], running bigint[], full_keys text[], most bigint)
 RETURNS TABLE (its_key text, its_slot bigint, is_due boolean) LANGUAGE plpgsql @settings@ AS $$
