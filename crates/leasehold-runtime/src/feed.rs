@@ -17,7 +17,7 @@
 // | `child` | calls the runner from an actor |
 // | `source` | checks what a source returns |
 // | `colocated` | what a topic adds, whose records are beside the offsets |
-// | `stamp` | records whose offset a row is, and how its source is rewound |
+// | `tag` | records whose offset a row is, and how its source is rewound |
 // | `telemetry` | logs, measures and traces |
 //
 // `fitness/stalls` decides whether a stall is this replica's fault.
@@ -32,7 +32,7 @@ mod partition;
 mod runner;
 mod settings;
 mod source;
-mod stamp;
+mod tag;
 mod telemetry;
 mod transaction;
 
@@ -41,7 +41,7 @@ pub(crate) use failure::{call, catch_panic};
 pub(crate) use runner::{Copier, RoundEnd};
 pub(crate) use settings::{validate_key, validate_offset};
 pub(crate) use source::BadRecord;
-pub(crate) use stamp::Stamp;
+pub(crate) use tag::Tag;
 
 pub use consumer::Consumer;
 pub use handler::Handler;

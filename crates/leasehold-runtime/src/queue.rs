@@ -77,6 +77,6 @@ pub(crate) use arbiter::{Progress, held_in};
 pub(crate) use choice::{Access, Demand, LeaseChoice, ONLY_PLACE, should_read_places};
 pub(crate) use id::{is_attempt_of, is_exclusive_waiter, new_attempt};
 pub(crate) use reads::STALE_AFTER;
-pub(crate) use runner::{Caller, Handover, Offer, QueueEvent, Queues};
+pub(crate) use runner::{Caller, InheritedRequest, Offer, QueueEvent, Queues};
 pub(crate) use seats::Join;
 pub(crate) use ticket::Ticket;

@@ -46,7 +46,7 @@
 // |---|---|
 // | `handle` | subscribes, and has the settings and an operator's methods |
 // | `machine` | decides on rounds, places and the stop, without I/O; its header has the rules |
-// | `handover` | decides when another replica should try, without I/O |
+// | `reach` | decides when another replica should try, without I/O |
 // | `runner` | takes those steps |
 // | `call` | makes one call |
 // | `error_text` | removes secrets from the error of a call |
@@ -56,8 +56,8 @@
 mod call;
 mod error_text;
 mod handle;
-mod handover;
 mod machine;
+mod reach;
 mod runner;
 
 pub(crate) use handle::MAX_LISTED_KEYS;

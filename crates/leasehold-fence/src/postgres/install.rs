@@ -74,7 +74,7 @@ pub(crate) fn marks() -> Objects {
         revision: 3,
         script: files.concat().replace("@holders@", &holders("l.virtualtransaction = ANY (xacts)")),
         public_functions: &["highest"],
-        // Functions without a stamp serve too, if they have the queue.
+        // Functions without a seal serve too, if they have the queue.
         usable: "to_regproc('@schema@.lock_mark') IS NOT NULL AND to_regclass('@schema@.slot_mark') IS NOT NULL",
     }
 }

@@ -1,6 +1,6 @@
 //! Installs a set of tables and functions that has a *revision*, so that an old replica cannot undo a correction.
 //!
-//! An installation leaves a *stamp*: the function `NAME_revision()`, whose body has the revision, and a hash of the
+//! An installation leaves a *seal*: the function `NAME_revision()`, whose body has the revision, and a hash of the
 //! functions and of the names of the tables as they were then. It is a function, because every dump keeps those, and
 //! every role may read their bodies.
 //!
@@ -10,15 +10,15 @@
 //! | its own revision, and the hash fits | nothing |
 //! | anything else | it installs. If it may not, it goes on only if [`Objects::usable`] holds |
 //!
-//! The stamp outlasts what it describes if a release without revisions, or a restore of its dump, replaces a
+//! The seal outlasts what it describes if a release without revisions, or a restore of its dump, replaces a
 //! function. A restore without privileges leaves it too, and lets every role call the functions that have their
-//! owner's rights. The hash shows both, and the next replica of the stamp's revision repairs them.
+//! owner's rights. The hash shows both, and the next replica of the seal's revision repairs them.
 //!
 //! A revision may add functions and change bodies, but must still serve the statements of the release before it.
 
 /// A set of tables and functions in one schema.
 pub(crate) struct Objects {
-    /// What the set is for, in the plural. It is part of the name of the stamp.
+    /// What the set is for, in the plural. It is part of the name of the seal.
     pub(crate) name: &'static str,
     /// Raise it with each change of `script`, or the change does not reach existing schemas.
     pub(crate) revision: u32,
@@ -29,7 +29,7 @@ pub(crate) struct Objects {
     /// The functions with their owner's rights that every role may call. `script` must revoke that for all others.
     pub(crate) public_functions: &'static [&'static str],
     /// An SQL condition for whether this program works with what is installed. It can refer to `@schema@`, and to
-    /// `stored_revision`, which is 0 without a stamp.
+    /// `stored_revision`, which is 0 without a seal.
     pub(crate) usable: &'static str,
 }
 
@@ -37,9 +37,9 @@ const CREATE_TABLE: &str = "CREATE TABLE IF NOT EXISTS @schema@.";
 const CREATE_VIEW: &str = "CREATE OR REPLACE VIEW @schema@.";
 const CREATE_FUNCTION: &str = "CREATE OR REPLACE FUNCTION @schema@.";
 
-/// An SQL expression for the body of the stamp. It has no object ids, which a restore would change. It has the
+/// An SQL expression for the body of the seal. It has no object ids, which a restore would change. It has the
 /// schema's name, because the bodies of the functions are wrong after a rename.
-const STAMP: &str = r#"format('SELECT @revision@ -- %s', hashtextextended(concat('@schema@',
+const SEAL: &str = r#"format('SELECT @revision@ -- %s', hashtextextended(concat('@schema@',
   ARRAY(SELECT to_regclass('@schema@.' || name) IS NULL FROM unnest(tables) name),
   ARRAY(SELECT concat(proname, pronargs, prosecdef, proconfig, prosrc, CASE WHEN prosecdef AND proname <> ALL ('{@public@}')
       AND has_function_privilege('public', oid, 'EXECUTE') THEN 'open' END) COLLATE "C" FROM pg_proc
@@ -59,7 +59,7 @@ impl Objects {
 
     fn sql(&self, quoted_schema: &str, is_start: bool) -> String {
         concat!(include_str!("version.sql"), include_str!("objects.sql"))
-            .replace("@stamp@", STAMP)
+            .replace("@seal@", SEAL)
             .replace("@public@", &self.public_functions.join(","))
             .replace("@name@", self.name)
             .replace("@revision@", &self.revision.to_string())

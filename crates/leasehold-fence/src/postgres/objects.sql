@@ -5,7 +5,7 @@ DECLARE
   functions CONSTANT pg_catalog.name[] := '{@functions@}';
   tables CONSTANT pg_catalog.name[] := '{@tables@}';
   schema_id pg_catalog.oid;
-  stamp pg_catalog.text;
+  seal pg_catalog.text;
   stored_revision pg_catalog.int4;
   earlier pg_catalog.oid[];
   first_owner pg_catalog.regrole;
@@ -14,19 +14,19 @@ BEGIN
 PERFORM pg_catalog.set_config('search_path', 'pg_catalog, pg_temp', true);
 PERFORM pg_advisory_xact_lock(hashtextextended('leasehold marks', 0));
 schema_id := '@schema@'::regnamespace;
--- The stamp is read, and not called, so that an administrator runs no code of the schema's owner.
-stamp := (SELECT prosrc FROM pg_proc WHERE pronamespace = schema_id AND proname = '@name@_revision' AND pronargs = 0);
-stored_revision := coalesce(substring(stamp FROM '^SELECT ([0-9]+)')::int, 0);
+-- The seal is read, and not called, so that an administrator runs no code of the schema's owner.
+seal := (SELECT prosrc FROM pg_proc WHERE pronamespace = schema_id AND proname = '@name@_revision' AND pronargs = 0);
+stored_revision := coalesce(substring(seal FROM '^SELECT ([0-9]+)')::int, 0);
 
 <<install>>
 BEGIN
-EXIT install WHEN stored_revision > @revision@ OR @is start@ AND stamp = @stamp@;
+EXIT install WHEN stored_revision > @revision@ OR @is start@ AND seal = @seal@;
 earlier := ARRAY(SELECT oid FROM pg_proc WHERE pronamespace = schema_id UNION ALL SELECT oid FROM pg_class WHERE relnamespace = schema_id);
 first_owner := (SELECT proowner FROM pg_proc WHERE pronamespace = schema_id AND proname = ANY (functions) ORDER BY oid LIMIT 1);
 
 @script@
 
-EXECUTE format('CREATE OR REPLACE FUNCTION @schema@.@name@_revision() RETURNS integer LANGUAGE sql AS %L', @stamp@);
+EXECUTE format('CREATE OR REPLACE FUNCTION @schema@.@name@_revision() RETURNS integer LANGUAGE sql AS %L', @seal@);
 
 -- An administrator may upgrade what another role owns. That role must be able to install the next revision.
 FOR command IN

@@ -4,15 +4,15 @@
 //! 1. Each change alters the position, because that is all that a consumer compares when it commits. So a pause is a
 //!    prefix of the position, and stops a release that does not know it too.
 //! 2. A move keeps the pause, and drops the stall, which belongs to the old position.
-//! 3. The stamp stays, because other replicas would take a new one for a commit. Only [`reassign`] changes it. That
+//! 3. The tag stays, because other replicas would take a new one for a commit. Only [`reassign`] changes it. That
 //!    keeps the position, so a running consumer's next commit undoes it.
-//! 4. Only a consumer can ask its source. Its stamp says how that is rewound, and nothing is guessed without it.
+//! 4. Only a consumer can ask its source. Its tag says how that is rewound, and nothing is guessed without it.
 
 use super::{
     error::AdminError,
     status::{Stall, leading_millis, millis_of, position_of},
 };
-use crate::feed::Stamp;
+use crate::feed::Tag;
 use leasehold_core::feed::{
     destination::{Key, OLDEST, PAUSED, RENAMED, Row, UNDECIDED},
     topic::Offset,
@@ -36,11 +36,11 @@ pub(super) fn resume(row: &Row) -> Row {
 
 /// A row without a schema is taken by its next consumer anyway. A stall that the former schema has caused ends by itself.
 pub(super) fn reassign(row: &Row, schema: &str) -> Row {
-    let stamp = Stamp::of(row);
-    if stamp.schema.is_none() {
+    let tag = Tag::of(row);
+    if tag.schema.is_none() {
         return row.clone();
     }
-    Row { batch_id: Stamp { schema: Some(schema), ..stamp }.encode(), ..row.clone() }
+    Row { batch_id: Tag { schema: Some(schema), ..tag }.encode(), ..row.clone() }
 }
 
 pub(super) fn move_to(row: &Row, position: &str) -> Row {
@@ -52,14 +52,13 @@ pub(super) fn move_to(row: &Row, position: &str) -> Row {
 }
 
 pub(super) fn rewind_to_beginning(key: &Key, row: &Row) -> Result<Row, AdminError> {
-    let beginning =
-        Stamp::of(row).beginning.ok_or_else(|| cannot_rewind(key, "its beginning", "beginning"))?;
+    let beginning = Tag::of(row).beginning.ok_or_else(|| cannot_rewind(key, "its beginning", "beginning"))?;
     Ok(move_to(row, beginning))
 }
 
 /// A partition that has not reached the time stays, or it would pass over records.
 pub(super) fn rewind_to_millis(key: &Key, row: &Row, millis: u64) -> Result<Row, AdminError> {
-    if !Stamp::of(row).is_timed {
+    if !Tag::of(row).is_timed {
         return Err(cannot_rewind(key, "a time", "has_timed_offsets"));
     }
     let is_before = row.unpaused_position() == OLDEST || millis_of(row).is_some_and(|own| own < millis);
@@ -69,7 +68,7 @@ pub(super) fn rewind_to_millis(key: &Key, row: &Row, millis: u64) -> Result<Row,
 /// Refuses what cannot be an offset of a source with timed offsets. One that is ahead would stall the partition only until
 /// its time has come, and would then pass over all records before it.
 pub(super) fn rewind_after(key: &Key, row: &Row, offset: &str, now_millis: u64) -> Result<Row, AdminError> {
-    if !Stamp::of(row).is_timed {
+    if !Tag::of(row).is_timed {
         return Ok(move_to(row, offset));
     }
     // The ids of a stream may also be small numbers that its producer has chosen.
@@ -126,6 +125,6 @@ pub(super) fn rename(old: &Row, key: &Key, new: &Row) -> Result<[Row; 2], AdminE
             key.consumer, key.source
         )));
     }
-    let stamp = Stamp { began: None, ..Stamp::of(old) };
-    Ok([Row::at(format!("{RENAMED}{}", key.consumer)), Row { batch_id: stamp.encode(), ..old.clone() }])
+    let tag = Tag { began: None, ..Tag::of(old) };
+    Ok([Row::at(format!("{RENAMED}{}", key.consumer)), Row { batch_id: tag.encode(), ..old.clone() }])
 }

@@ -1,7 +1,7 @@
 //! What the rows of offsets mean to an operator.
 
 use crate::{
-    feed::Stamp,
+    feed::Tag,
     topic::{Lag, group_name},
 };
 use leasehold_core::feed::{
@@ -141,7 +141,7 @@ pub(super) fn position_of(row: &Row) -> Option<String> {
 
 /// Returns the time with which the position begins, if its source has timed offsets.
 pub(super) fn millis_of(row: &Row) -> Option<u64> {
-    if !Stamp::of(row).is_timed {
+    if !Tag::of(row).is_timed {
         return None;
     }
     leading_millis(row.unpaused_position())

@@ -8,7 +8,7 @@
 //! 3. If anything else has moved the position, the handler resumes before it gets another record.
 //! 4. A row without a position starts by itself only in an empty feed, where no record can be applied twice.
 //!    Once it has stalled, or has lost a position, it waits for an operator even if the feed is empty. It also
-//!    waits beside the position of what may be its former name (`stamp`).
+//!    waits beside the position of what may be its former name (`tag`).
 //! 5. After a failed batch, the next has one record (`batch_size`). So all records before a bad one are
 //!    committed.
 //! 6. Any other failure is repeated, after pauses that grow to 5 s. From the third in a row, the partition is
@@ -29,7 +29,7 @@ mod tests;
 use super::{
     failure::Failure,
     settings::Settings,
-    stamp::{Stamp, micros},
+    tag::{Tag, micros},
 };
 use batch_size::BatchSize;
 use blame::Blame;
@@ -215,7 +215,7 @@ impl Machine {
     /// Returns the schema that a row names, if this consumer is known to have another.
     pub(super) fn other_schema<'a>(&self, row: &'a Row) -> Option<&'a str> {
         let own = self.schema.as_deref()?;
-        Stamp::of(row).schema.filter(|owner| *owner != own)
+        Tag::of(row).schema.filter(|owner| *owner != own)
     }
 
     /// Call it before each [`on_loaded`](Self::on_loaded).
@@ -227,31 +227,27 @@ impl Machine {
         self.schema = schema;
     }
 
-    /// Returns the row's stamp, with what this consumer's source says about rewinds.
-    fn stamp_with_source(&self) -> Stamp<'_> {
-        Stamp {
-            beginning: self.beginning.as_deref(),
-            is_timed: self.has_timed_offsets,
-            ..Stamp::of(&self.row)
-        }
+    /// Returns the row's tag, with what this consumer's source says about rewinds.
+    fn tag_with_source(&self) -> Tag<'_> {
+        Tag { beginning: self.beginning.as_deref(), is_timed: self.has_timed_offsets, ..Tag::of(&self.row) }
     }
 
-    /// Returns that stamp, with this consumer's schema unless it has one that exists.
-    fn own_stamp(&self) -> Stamp<'_> {
-        let stamp = self.stamp_with_source();
-        let owner = if self.is_orphaned { None } else { stamp.schema };
-        Stamp { schema: owner.or(self.schema.as_deref()), ..stamp }
+    /// Returns that tag, with this consumer's schema unless it has one that exists.
+    fn own_tag(&self) -> Tag<'_> {
+        let tag = self.tag_with_source();
+        let owner = if self.is_orphaned { None } else { tag.schema };
+        Tag { schema: owner.or(self.schema.as_deref()), ..tag }
     }
 
     /// Returns the row of a start that the consumer has chosen by itself.
     pub(super) fn first_row(&self, position: String, now: SystemTime) -> Row {
-        let stamp = Stamp { batch: "", began: Some(micros(now)), ..self.own_stamp() };
-        Row { batch_id: stamp.encode(), ..Row::at(position) }
+        let tag = Tag { batch: "", began: Some(micros(now)), ..self.own_tag() };
+        Row { batch_id: tag.encode(), ..Row::at(position) }
     }
 
     /// Returns the row of the batch with this id, which ends at the offset `last`.
     pub(super) fn batch_row(&self, last: &str, batch: &str) -> Row {
-        Row { batch_id: Stamp { batch, ..self.own_stamp() }.encode(), ..Row::at(last) }
+        Row { batch_id: Tag { batch, ..self.own_tag() }.encode(), ..Row::at(last) }
     }
 
     /// Returns the row to store after a read without records, which may have reached the offset `passed`.
@@ -261,7 +257,7 @@ impl Machine {
             return None;
         }
         // The batch's id stays, because other replicas would take a new one for a commit of the handler.
-        Some(Row { batch_id: self.own_stamp().encode(), ..Row::at(passed?) })
+        Some(Row { batch_id: self.own_tag().encode(), ..Row::at(passed?) })
     }
 
     /// Returns the pause after the last step.
@@ -303,8 +299,8 @@ impl Machine {
     /// Returns what the row should say.
     pub(super) fn report(&self) -> Row {
         let cleared = Row { batch_id: self.row.batch_id.clone(), ..Row::at(&self.row.position) };
-        // A stall leaves the stamp alone, because other replicas would take a new one for a commit.
-        let Some(stall) = &self.stall else { return Row { batch_id: self.own_stamp().encode(), ..cleared } };
+        // A stall leaves the tag alone, because other replicas would take a new one for a commit.
+        let Some(stall) = &self.stall else { return Row { batch_id: self.own_tag().encode(), ..cleared } };
         if stall.cause.is_outage() && self.row.known_cause().is_some_and(|cause| !cause.is_outage()) {
             // The outage will pass, and the stored obstacle will still be there.
             return self.row.clone();
@@ -321,11 +317,7 @@ impl Machine {
         // No replica is blamed for these obstacles, and their remedy may be a rewind.
         let needs_source = matches!(stall.cause, Cause::Start | Cause::Gap);
         Row {
-            batch_id: if needs_source {
-                self.stamp_with_source().encode()
-            } else {
-                self.row.batch_id.clone()
-            },
+            batch_id: if needs_source { self.tag_with_source().encode() } else { self.row.batch_id.clone() },
             skip_to: stall.skip_to.clone(),
             cause: Some(stall.cause.as_str().to_owned()),
             error: Some(stall.explain()),

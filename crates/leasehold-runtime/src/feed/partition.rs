@@ -6,7 +6,7 @@ use super::{
     machine::{Loaded, Machine},
     settings::{Settings, validate_key},
     source::{is_answer, source_failure},
-    stamp::may_be_of_former_name,
+    tag::may_be_of_former_name,
     telemetry::Telemetry,
 };
 use crate::{

@@ -36,8 +36,9 @@ use std::{
 };
 use tokio::time::Instant;
 
-/// How many stalls a replica offers at once while its handler commits nothing. One decides the case, and in an outage
-/// for everybody, each offer is declined again and again.
+/// How many stalls a replica offers at once while its handler commits nothing. A single partition that moves
+/// shows whether another replica does better, so more offers teach nothing. They cost something, too: if all replicas
+/// fail, each offer is declined, and is made again for as long as the outage lasts.
 const MAX_OFFERS: usize = 4;
 
 /// The last failure of a stalled partition.

@@ -10,7 +10,7 @@ use crate::{
         holder::{HolderMsg, TermEvent},
         renewer::{RenewerCommand, RenewerMsg},
     },
-    queue::{Handover, QueueEvent},
+    queue::{InheritedRequest, QueueEvent},
     support::{
         mailbox::{Mailbox, Sender},
         reply::{Callback, Reply},
@@ -132,7 +132,7 @@ impl Inbox {
     /// Returns an acquire request that another caller has passed to this hold, and that is still unread. A
     /// stopped hold uses this to pass the request on. Discards the messages before it, or all messages if
     /// there is no such request.
-    pub(super) fn take_handover(&mut self) -> Option<Handover> {
+    pub(super) fn take_inherited(&mut self) -> Option<InheritedRequest> {
         loop {
             if let Msg::Queue(QueueEvent::Inherited { request, .. }) = self.mailbox.try_recv()? {
                 return Some(request);

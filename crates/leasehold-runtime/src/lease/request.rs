@@ -17,7 +17,7 @@ use crate::{
     client::store_client::{AcquireMode, Acquired},
     context::Context,
     error::HoldError,
-    queue::{Handover, Progress, Ticket},
+    queue::{InheritedRequest, Progress, Ticket},
     support::reply::Reply,
 };
 use leasehold_core::{
@@ -104,8 +104,8 @@ impl Request {
     }
 
     /// Takes over the request of a caller that has given up. Both callers have the same timing settings.
-    pub(super) fn inherit(handover: Handover, options: AcquireOptions) -> Self {
-        let mut request = *handover.downcast::<Self>().expect("only requests are handed over");
+    pub(super) fn inherit(inherited: InheritedRequest, options: AcquireOptions) -> Self {
+        let mut request = *inherited.downcast::<Self>().expect("only requests are handed over");
         let acquisition = &mut request.acquisition;
         acquisition.options = options;
         acquisition.campaign.reset_backoff(acquisition.ctx.now());

@@ -108,7 +108,7 @@ impl<'a> Waiting<'a> {
             Ok(QueueOutcome::TimedOut) => None,
             Err(abandoned) => {
                 // Pass on a request that this caller has inherited but not read: it may have been granted.
-                if let Some(request) = self.inbox.take_handover() {
+                if let Some(request) = self.inbox.take_inherited() {
                     queue_ticket.hand_over(request);
                 }
                 if let Some(Obstacle::Held(held)) = queue_ticket.obstacle() {

@@ -58,7 +58,7 @@ pub(crate) enum QueueEvent {
     /// An offer whose request another caller has begun.
     Inherited {
         place: usize,
-        request: Handover,
+        request: InheritedRequest,
     },
     /// The sharer needs no request, because it may use this grant of another local sharer.
     Attached(Arc<Join>),
@@ -67,7 +67,7 @@ pub(crate) enum QueueEvent {
 }
 
 /// A request that passes from a leaving caller to the next. It is opaque to the queue.
-pub(crate) type Handover = Box<dyn Any + Send>;
+pub(crate) type InheritedRequest = Box<dyn Any + Send>;
 
 /// Permission for a caller to ask the store for the place with this index.
 #[derive(Debug)]

@@ -8,7 +8,7 @@ use super::{
     arbiter::{Arbiter, Blocker, Progress},
     choice::LeaseChoice,
     key::Key,
-    runner::{Caller, Handover, Queue, QueueEvent, Queues, Runner},
+    runner::{Caller, InheritedRequest, Queue, QueueEvent, Queues, Runner},
     seats::Join,
 };
 use crate::{
@@ -110,7 +110,7 @@ impl Ticket {
 
     /// Passes the request of a leaving caller to a waiter that could have sent it, and removes the caller
     /// from the queue. If there is no such waiter, only drops the request.
-    pub(crate) fn hand_over(&self, request: Handover) {
+    pub(crate) fn hand_over(&self, request: InheritedRequest) {
         // A request that nobody inherits is returned from the closure, so that it is dropped outside of the
         // queue's lock.
         let _orphaned_request = self.runner.step(|queue, now| {

@@ -4,8 +4,8 @@
 
 use super::{
     call::{CallFailure, Function, attempt},
-    handover::Handover,
     machine::{MAX_FAILED_ROUNDS, Machine},
+    reach::ReachMonitor,
 };
 use crate::{
     BoxError, Term,
@@ -88,7 +88,7 @@ struct Runner<D: Queues> {
     /// The database copies the values, so none is decoded here.
     copier: Copier<D, ShardSource<D, IgnoredAny>>,
     machine: Machine,
-    handover: Handover,
+    reach: ReachMonitor,
     /// Dropping it ends the calls.
     ended_rx: UnboundedReceiver<EndedCall>,
     halfway: watch::Receiver<Option<Instant>>,
@@ -125,7 +125,7 @@ pub(super) fn run<D: Queues>(
             database,
             copier,
             machine: Machine::new(settings.at_once, now),
-            handover: Handover::new(now),
+            reach: ReachMonitor::new(now),
             ended_rx,
             unlogged_failures: 0,
             next_warning: now,
@@ -180,11 +180,11 @@ impl<D: Queues> Runner<D> {
         let now = Instant::now();
         let is_deferred = result.as_ref().is_err_and(|failure| failure.retry_in.is_some());
         let outcome = self.machine.on_call_ended(key, result);
-        let Some(failure) = &outcome.failure else { return self.handover.on_success(now) };
+        let Some(failure) = &outcome.failure else { return self.reach.on_success(now) };
         if is_deferred {
-            self.handover.on_deferral(now);
+            self.reach.on_deferral(now);
         } else {
-            self.handover.on_failure();
+            self.reach.on_failure();
         }
         self.unlogged_failures += 1;
         if now >= self.next_warning {
@@ -203,7 +203,7 @@ impl<D: Queues> Runner<D> {
         if !self.copier.is_ready() {
             return Ok(());
         }
-        if !self.machine.is_stopping() && self.handover.begin_check(Instant::now()) {
+        if !self.machine.is_stopping() && self.reach.begin_check(Instant::now()) {
             self.check_status().await;
         }
         self.collect_news();
@@ -260,7 +260,7 @@ impl<D: Queues> Runner<D> {
         let own =
             statuses.iter().find(|status| status.topic == shard.topic && status.consumer == shard.consumer);
         if let Some(status) = own
-            && self.handover.on_status(status, Instant::now())
+            && self.reach.on_status(status, Instant::now())
             && term.check().is_ok()
         {
             let reason = format!(
@@ -285,14 +285,14 @@ impl<D: Queues> Runner<D> {
             outcomes: self.machine.outcomes(),
             after,
             last,
-            probes: self.handover.probes(),
+            probes: self.reach.probes(),
             running: &running,
             places: places.all,
             retry_places: places.retries,
         };
         match self.copier.round(round, !self.machine.is_idle()).await? {
             RoundEnd::Committed(due) => {
-                self.handover.on_round_committed();
+                self.reach.on_round_committed();
                 self.notice_stop();
                 for delivery in self.machine.on_committed(places, due, Instant::now()) {
                     self.shared.term.spawn(self.shared.clone().call(delivery));

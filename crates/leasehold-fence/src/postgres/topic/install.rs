@@ -29,7 +29,7 @@ const ENTRIES: &str =
   @schema@.relay_discard, @schema@.relay_rival, @schema@.revive(text, text), @schema@.topic_lock_history,
   @schema@.topic_is_sequence_behind, @schema@.topic_advance_sequence";
 
-/// Sets a sequence that is behind, which the stamp cannot show. An administrator must run no code of the schema's
+/// Sets a sequence that is behind, which the seal cannot show. An administrator must run no code of the schema's
 /// owner with rights of their own, so the function is only called if it has its owner's.
 const ADVANCE_SEQUENCE: &str = "IF (SELECT prosecdef FROM pg_catalog.pg_proc \
     WHERE oid OPERATOR(pg_catalog.=) pg_catalog.to_regprocedure('@schema@.topic_advance_sequence()')) \

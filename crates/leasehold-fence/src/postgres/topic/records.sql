@@ -56,7 +56,8 @@ BEGIN
   RETURN new_id;
 END$$;
 
--- Returns the highest number. Only our own functions call those that have no settings, which so inherit theirs.
+-- Returns the highest number. This function sets no `search_path`, because only our other functions call it, and it
+-- runs with the settings of its caller.
 CREATE OR REPLACE FUNCTION @schema@.topic_head(t text) RETURNS bigint
 LANGUAGE plpgsql STABLE
 AS $$

@@ -64,11 +64,11 @@ async fn no_installer_undoes_the_correction_of_a_later_revision() {
 
 #[tokio::test]
 #[ignore = "needs PostgreSQL"]
-async fn the_owner_replaces_an_earlier_revision_and_what_has_changed_under_the_stamp() {
+async fn the_owner_replaces_an_earlier_revision_and_what_has_changed_under_the_seal() {
     let server = server().await;
     let current = with_roles(&server).sql(REVISION);
     for adapter in ADAPTERS {
-        // A release without revisions leaves the stamp when it replaces a function.
+        // A release without revisions leaves the seal when it replaces a function.
         for is_earlier in [true, false] {
             server.sql(CHANGE_WAIT_LIMIT);
             if is_earlier {

@@ -1,4 +1,4 @@
-//! What a row says about its owner, and about its source.
+//! The *tag* of an offset: what its row says about its owner, and about its source.
 //!
 //! All of it is in the column `batch_id`, as `BATCH began=MICROSECONDS beginning=OFFSET timed schema=NAME`, and each
 //! part may be missing. So it needs no migration, which a consumer's role may not run. An earlier release takes the whole
@@ -14,7 +14,7 @@ const TIMED: &str = " timed";
 const SCHEMA: &str = " schema=";
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(crate) struct Stamp<'a> {
+pub(crate) struct Tag<'a> {
     /// The id of the last batch, or empty.
     pub(crate) batch: &'a str,
     /// When the consumer chose its first position by itself, in microseconds since 1970.
@@ -27,7 +27,7 @@ pub(crate) struct Stamp<'a> {
     pub(crate) schema: Option<&'a str>,
 }
 
-impl<'a> Stamp<'a> {
+impl<'a> Tag<'a> {
     pub(crate) fn of(row: &'a Row) -> Self {
         let (rest, schema) = split_off(row.batch_id.as_deref().unwrap_or_default(), SCHEMA);
         let (rest, timed) = split_off(rest, TIMED);
@@ -58,7 +58,7 @@ impl<'a> Stamp<'a> {
 /// A rename needs a deploy. So it cannot be one if the other consumer has begun while this replica was running.
 /// One that has committed nothing counts too, because a rollback would go on from its offset.
 pub(super) fn may_be_of_former_name(row: &Row, replica_started_at: SystemTime) -> bool {
-    let is_new = Stamp::of(row).began.is_some_and(|began| began >= micros(replica_started_at));
+    let is_new = Tag::of(row).began.is_some_and(|began| began >= micros(replica_started_at));
     row.unpaused_position() != UNDECIDED && row.new_name().is_none() && !is_new
 }
 
@@ -82,19 +82,19 @@ mod tests {
     #[test]
     fn each_part_may_be_missing() {
         let odd_name = "a began=1 schema=b";
-        for (text, stamp) in [
-            (None, Stamp::default()),
-            (Some("f0-1"), Stamp { batch: "f0-1", ..Stamp::default() }),
-            (Some(" began=7"), Stamp { began: Some(7), ..Stamp::default() }),
+        for (text, tag) in [
+            (None, Tag::default()),
+            (Some("f0-1"), Tag { batch: "f0-1", ..Tag::default() }),
+            (Some(" began=7"), Tag { began: Some(7), ..Tag::default() }),
             (
                 Some("f0-1 began=7 schema=app"),
-                Stamp { batch: "f0-1", began: Some(7), schema: Some("app"), ..Stamp::default() },
+                Tag { batch: "f0-1", began: Some(7), schema: Some("app"), ..Tag::default() },
             ),
-            (Some(" beginning=0 timed"), Stamp { beginning: Some("0"), is_timed: true, ..Stamp::default() }),
-            (Some(" schema=a began=1 schema=b"), Stamp { schema: Some(odd_name), ..Stamp::default() }),
+            (Some(" beginning=0 timed"), Tag { beginning: Some("0"), is_timed: true, ..Tag::default() }),
+            (Some(" schema=a began=1 schema=b"), Tag { schema: Some(odd_name), ..Tag::default() }),
         ] {
-            assert_eq!(Stamp::of(&row("5", text)), stamp);
-            assert_eq!(stamp.encode().as_deref(), text);
+            assert_eq!(Tag::of(&row("5", text)), tag);
+            assert_eq!(tag.encode().as_deref(), text);
         }
     }
 

@@ -1,13 +1,13 @@
 //! Decides when a leader lets another replica try its receivers. It has no clock and no I/O.
 //!
-//! A leader cannot tell whether it is cut off or they are down. So a handover blames nobody, and gets rarer while it
+//! A leader cannot tell whether it is cut off or they are down. So a handoff blames nobody, and gets rarer while it
 //! does not help. All that leaders share is the database's `failing_for`, which a success of any key resets.
 //!
 //! # Rules
 //! 1. A leader hands over if ten keys are parked, a call of its own has failed since its last success, and
 //!    `failing_for` has reached its *patience*. So one customer moves nothing.
 //! 2. It tries for two minutes more than the `failing_for` that it has found at its start, and for at most an hour. The
-//!    terms therefore last 2, 4, 8… minutes. If it has found fewer than ten parked keys, no handover has been in vain,
+//!    terms therefore last 2, 4, 8… minutes. If it has found fewer than ten parked keys, no handoff has been in vain,
 //!    and it tries for two minutes. A success takes the patience back to two minutes.
 //! 3. A leader that finds about two minutes or more *probes*: it makes some parked keys due at once.
 //! 4. If nobody takes over, the leader goes on, and asks again after pauses that double.
@@ -29,7 +29,7 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(10);
 const MIN_ASK_PAUSE: Duration = Duration::from_secs(30);
 const MAX_ASK_PAUSE: Duration = Duration::from_mins(10);
 
-pub(super) struct Handover {
+pub(super) struct ReachMonitor {
     /// `None` until the first status or success.
     patience: Option<Duration>,
     /// Whether the last call that has ended was a failure.
@@ -40,7 +40,7 @@ pub(super) struct Handover {
     probes: usize,
 }
 
-impl Handover {
+impl ReachMonitor {
     pub(super) const fn new(now: Instant) -> Self {
         Self { patience: None, is_failing: false, next_check: now, asks: 0, probes: 0 }
     }
@@ -93,7 +93,7 @@ impl Handover {
     }
 
     pub(super) fn on_success(&mut self, now: Instant) {
-        // No status can call for a handover before that.
+        // No status can call for a handoff before that.
         *self = Self { patience: Some(MIN_PATIENCE), ..Self::new(now + MIN_PATIENCE) };
     }
 }
@@ -115,11 +115,11 @@ mod tests {
     }
 
     /// Returns the seconds of a day at which a leader asks, whose calls all fail from `start` on.
-    fn asks(handover: &mut Handover, start: Instant, keys: u64, found: u32) -> Vec<u32> {
+    fn asks(monitor: &mut ReachMonitor, start: Instant, keys: u64, found: u32) -> Vec<u32> {
         let is_asking = |second: &u32| {
             let now = start + *second * SECOND;
-            handover.on_failure();
-            handover.begin_check(now) && handover.on_status(&status(keys, (found + second) * SECOND), now)
+            monitor.on_failure();
+            monitor.begin_check(now) && monitor.on_status(&status(keys, (found + second) * SECOND), now)
         };
         (0..86_400).filter(is_asking).collect()
     }
@@ -129,7 +129,7 @@ mod tests {
         let now = Instant::now();
         let mut found = 0;
         for minutes in [2, 4, 8, 16, 32] {
-            let term = asks(&mut Handover::new(now), now, 10, found)[0];
+            let term = asks(&mut ReachMonitor::new(now), now, 10, found)[0];
             assert_eq!(term, minutes * 60);
             found += term;
         }
@@ -138,41 +138,41 @@ mod tests {
     #[test]
     fn no_term_in_which_nothing_succeeds_lasts_more_than_an_hour() {
         let now = Instant::now();
-        assert_eq!(asks(&mut Handover::new(now), now, 10, 3 * 86_400).first(), Some(&3600));
+        assert_eq!(asks(&mut ReachMonitor::new(now), now, 10, 3 * 86_400).first(), Some(&3600));
     }
 
     #[test]
     fn a_quiet_night_with_one_dead_customer_adds_no_patience() {
         let now = Instant::now();
-        let mut handover = Handover::new(now);
-        handover.on_status(&status(1, 8 * 3600 * SECOND), now);
-        assert_eq!(asks(&mut handover, now, 10, 8 * 3600)[0], 120);
+        let mut monitor = ReachMonitor::new(now);
+        monitor.on_status(&status(1, 8 * 3600 * SECOND), now);
+        assert_eq!(asks(&mut monitor, now, 10, 8 * 3600)[0], 120);
     }
 
     #[test]
     fn a_leader_whose_receivers_say_when_to_try_again_stays() {
         let now = Instant::now();
-        let mut handover = Handover::new(now);
-        handover.on_status(&status(0, Duration::ZERO), now);
-        handover.on_failure();
-        handover.on_deferral(now + 100 * SECOND);
-        assert!(!handover.begin_check(now + 3600 * SECOND));
-        assert_eq!(asks(&mut handover, now, 10, 0)[0], 220, "a later failure counts after two minutes");
+        let mut monitor = ReachMonitor::new(now);
+        monitor.on_status(&status(0, Duration::ZERO), now);
+        monitor.on_failure();
+        monitor.on_deferral(now + 100 * SECOND);
+        assert!(!monitor.begin_check(now + 3600 * SECOND));
+        assert_eq!(asks(&mut monitor, now, 10, 0)[0], 220, "a later failure counts after two minutes");
     }
 
     #[test]
     fn nine_parked_keys_move_nothing() {
         let now = Instant::now();
-        let mut handover = Handover::new(now);
-        assert!(asks(&mut handover, now, 9, 600).is_empty());
-        assert_eq!(handover.probes(), 0);
+        let mut monitor = ReachMonitor::new(now);
+        assert!(asks(&mut monitor, now, 9, 600).is_empty());
+        assert_eq!(monitor.probes(), 0);
     }
 
     #[test]
     fn a_leader_that_nobody_relieves_asks_ever_less_often() {
         let now = Instant::now();
         assert_eq!(
-            asks(&mut Handover::new(now), now, 10, 0)[..8],
+            asks(&mut ReachMonitor::new(now), now, 10, 0)[..8],
             [120, 150, 210, 330, 570, 1050, 1650, 2250]
         );
     }
@@ -180,32 +180,32 @@ mod tests {
     #[test]
     fn a_success_resets_the_patience() {
         let now = Instant::now();
-        let mut handover = Handover::new(now);
-        handover.on_status(&status(10, 3600 * SECOND), now);
-        handover.on_success(now);
-        assert_eq!(asks(&mut handover, now, 10, 0)[0], 120);
+        let mut monitor = ReachMonitor::new(now);
+        monitor.on_status(&status(10, 3600 * SECOND), now);
+        monitor.on_success(now);
+        assert_eq!(asks(&mut monitor, now, 10, 0)[0], 120);
     }
 
     #[test]
     fn a_leader_without_a_failure_of_its_own_reads_the_status_until_it_has_one_answer() {
         let now = Instant::now();
-        let mut handover = Handover::new(now);
-        assert!(handover.begin_check(now) && !handover.begin_check(now + SECOND));
-        assert!(handover.begin_check(now + CHECK_INTERVAL));
-        handover.on_status(&status(10, SECOND), now);
-        assert!(!handover.begin_check(now + 3600 * SECOND));
+        let mut monitor = ReachMonitor::new(now);
+        assert!(monitor.begin_check(now) && !monitor.begin_check(now + SECOND));
+        assert!(monitor.begin_check(now + CHECK_INTERVAL));
+        monitor.on_status(&status(10, SECOND), now);
+        assert!(!monitor.begin_check(now + 3600 * SECOND));
     }
 
     #[test]
     fn only_the_successor_of_a_long_failure_probes_and_only_once() {
         let now = Instant::now();
         for (found, probes) in [(0, 0), (100, 0), (119, PROBES), (3600, PROBES)] {
-            let mut handover = Handover::new(now);
-            assert!(!handover.on_status(&status(10, found * SECOND), now));
-            assert_eq!(handover.probes(), probes);
-            handover.on_round_committed();
-            handover.on_status(&status(10, 600 * SECOND), now);
-            assert_eq!(handover.probes(), 0);
+            let mut monitor = ReachMonitor::new(now);
+            assert!(!monitor.on_status(&status(10, found * SECOND), now));
+            assert_eq!(monitor.probes(), probes);
+            monitor.on_round_committed();
+            monitor.on_status(&status(10, 600 * SECOND), now);
+            assert_eq!(monitor.probes(), 0);
         }
     }
 }
