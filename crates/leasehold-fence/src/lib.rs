@@ -9,8 +9,9 @@
 //! A term *opens* a `Database` of PostgreSQL, Redis or SQLite, and then reads and writes through the result.
 //! That also shuts former holders out before the first read, and settles each write whose answer is lost.
 //!
-//! A `leasehold::feed::Consumer` keeps its offsets in a `Database` of PostgreSQL or SQLite, and `redis::Stream`
-//! is a source for it.
+//! A `Database` of PostgreSQL or SQLite also stores **feeds**: the offsets of consumers, the records of topics, and the
+//! queues of relays. They are in this crate because an offset commits in the fenced transaction of its batch.
+//! `redis::Stream` is a source for a consumer.
 //!
 //! # Examples
 //! ```

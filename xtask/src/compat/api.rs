@@ -68,11 +68,25 @@ fn collect(folder: &Path, module: &str, paths: &mut BTreeSet<String>) -> Result<
         let page = fs::read_to_string(entry.path())?;
         // An item of a private module has a page there, which only leads to its public one.
         if !page.contains("http-equiv=\"refresh\"") {
+            let page = match aliased_page(&page).filter(|_| name.starts_with("type.")) {
+                Some(link) => {
+                    fs::read_to_string(folder.join(link)).with_context(|| format!("{item}: {link}"))?
+                }
+                None => page,
+            };
             paths.extend(members(&page).map(|member| format!("{item}::{member}")));
             paths.insert(item);
         }
     }
     Ok(())
+}
+
+/// Returns the link from an alias to the page of its type, if that type is ours. Only a script adds the type's members
+/// to the page of the alias.
+fn aliased_page(page: &str) -> Option<&str> {
+    let declaration = page.split_once("item-decl")?.1.split_once("</pre>")?.0;
+    let link = declaration.split_once(" = <a ")?.1.split_once("href=\"")?.1.split_once('"')?.0;
+    (!link.contains("://")).then_some(link)
 }
 
 fn members(page: &str) -> impl Iterator<Item = String> {
@@ -92,6 +106,15 @@ fn members(page: &str) -> impl Iterator<Item = String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_alias_leads_only_to_a_type_of_ours() {
+        let page = |link| {
+            format!(r#"<pre class="rust item-decl">pub type A = <a class="struct" href="{link}">B</a></pre>"#)
+        };
+        assert_eq!(aliased_page(&page("../m/struct.B.html")), Some("../m/struct.B.html"));
+        assert_eq!(aliased_page(&page("https://doc.rust-lang.org/struct.Box.html")), None);
+    }
 
     #[test]
     fn a_page_has_its_own_members_and_not_those_of_its_traits() {

@@ -23,3 +23,4 @@ mod relay;
 mod replica;
 mod restores;
 mod stage;
+mod watcher;

@@ -122,11 +122,14 @@ impl Replica {
     }
 
     pub(super) async fn start_shard(&self, consumer: &'static str, shard: u32) -> Running {
+        let lease = format!("{consumer}-{shard}-of-{}", self.count(consumer).await.unwrap());
+        self.start_under(self.acquire(&lease).await, consumer, shard).await
+    }
+
+    pub(super) async fn start_under(&self, guard: LeaseGuard, consumer: &'static str, shard: u32) -> Running {
         let handler = Copier { consumer, shared: self.shared.clone() };
         with_client!(&self.db, db => {
             let subscription = db.topic::<Value>("orders").subscription(consumer).await.unwrap();
-            let lease = format!("{consumer}-{shard}-of-{}", subscription.count());
-            let guard = self.acquire(&lease).await;
             let term = guard.term().clone();
             Running::new(guard, subscription.consumer(term, shard, handler).run())
         })
