@@ -66,8 +66,10 @@ pub(super) async fn a_split_gives_each_shard_the_offset_of_its_parent<D: Queues>
     s.produce("aaa").await;
     s.subscribe("c", 2, Start::Next).await;
     let second = s.shard("c", 1, 2).key();
-    s.set_row(second.clone(), Row::at("?")).await;
-    s.assert_refused(s.database.split(&s.topic, "c", 4).await, Refusal::NoOffset);
+    for no_offset in ["?", "~paused ?"] {
+        s.set_row(second.clone(), Row::at(no_offset)).await;
+        s.assert_refused(s.database.split(&s.topic, "c", 4).await, Refusal::NoOffset);
+    }
     s.assert_refused(s.database.split(&s.topic, "other", 4).await, Refusal::NotSubscribed);
 
     s.set_row(second, Row::at("~paused 1")).await;

@@ -114,7 +114,7 @@ pub trait Tables {
         }
         let mut positions = Vec::new();
         for key in Shard::keys(topic, consumer, old_count) {
-            let Some(row) = self.row(&key)?.filter(|row| row.position != UNDECIDED) else {
+            let Some(row) = self.row(&key)?.filter(|row| row.unpaused_position() != UNDECIDED) else {
                 return Err(Refusal::NoOffset.because(format!(
                     "the consumer {consumer} has no offset in {}; restore that position first",
                     key.source

@@ -107,6 +107,6 @@ pub(crate) fn grant(quoted_schema: &str, quoted_role: &str) -> String {
 mod tests {
     #[test]
     fn a_change_of_the_sql_raises_the_revision() {
-        super::objects().assert_revision_describes_script(&[2_884_193_649, 702_504_792]);
+        super::objects().assert_revision_describes_script(&[2_884_193_649, 3_593_071_443]);
     }
 }

@@ -129,6 +129,7 @@ DECLARE
   who CONSTANT text COLLATE "C" := consumer;
   former CONSTANT integer := @schema@.topic_lock_subscription(t, who);
   positions text[];
+  unplaced integer;
 BEGIN
   PERFORM @schema@.topic_check_name('consumer', who), @schema@.topic_sources(t, shards);
   IF former IS NULL THEN
@@ -137,9 +138,10 @@ BEGIN
     RETURN;
   END IF;
   positions := @schema@.topic_lock_positions(t, who, former);
-  IF '?' = ANY (positions) THEN
+  unplaced := least(array_position(positions, '?'), array_position(positions, '@paused@?'));
+  IF unplaced IS NOT NULL THEN
     RAISE no_data_found USING MESSAGE = format('the consumer %s has no offset for %s: set its position in @schema@.progress, '
-      'and split again', who, (@schema@.topic_sources(t, former))[array_position(positions, '?')]);
+      'and split again', who, (@schema@.topic_sources(t, former))[unplaced]);
   END IF;
   UPDATE @schema@.topic_subscription s SET shards = split.shards WHERE s.topic = t AND s.consumer = who;
   PERFORM @schema@.topic_store_positions(t, who, former, ARRAY['@split@']);
