@@ -83,6 +83,6 @@ pub(crate) fn marks() -> Objects {
 mod tests {
     #[test]
     fn a_change_of_the_sql_raises_the_revision() {
-        super::marks().assert_revision_describes_script(&[3_932_729_354, 4_141_755_848]);
+        super::marks().assert_revision_describes_script(&[3_932_729_354, 4_141_755_848, 3_726_372_818]);
     }
 }

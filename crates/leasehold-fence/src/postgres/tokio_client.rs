@@ -184,14 +184,13 @@ impl<C: Send + 'static> Client for TokioPool<C> {
         remedy: Remedy<'_>,
     ) -> Result<A, FencedError> {
         let mut connection = self.get().await?;
-        let client = &*connection.client();
-        let transaction = async {
-            let (sql, answer) = end(&rows_of(client.simple_query(&begin).await?));
-            client.batch_execute(&sql).await.map(|()| answer)
-        };
-        let result = timeout(ANSWER_TIMEOUT, transaction).await;
-        let answer =
+        // Each request has its own limit, so that a long wait for locks leaves the commit its time.
+        let result = timeout(ANSWER_TIMEOUT, connection.client().simple_query(&begin)).await;
+        let messages =
             connection.on_step(result, ANSWER_TIMEOUT, |error| explain(error, remedy, step_failed)).await?;
+        let (sql, answer) = end(&rows_of(messages));
+        let result = timeout(ANSWER_TIMEOUT, connection.client().batch_execute(&sql)).await;
+        connection.on_step(result, ANSWER_TIMEOUT, |error| explain(error, remedy, step_failed)).await?;
         connection.give_back();
         Ok(answer)
     }

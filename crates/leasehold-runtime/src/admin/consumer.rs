@@ -295,7 +295,7 @@ impl<D: Topics> ConsumerAdmin<D> {
     ///
     /// # Errors
     /// `Refused` if the consumer reads no topic. A relay with records in its queues or after its offset fails
-    /// with `Refused`, or with `Failed` if they have only just come. A repetition fails with `NotFound`.
+    /// with `Refused`. A repetition fails with `NotFound`.
     pub async fn unsubscribe(&self) -> Result<Vec<Change>, AdminError> {
         let (topic, shards) = self.select_subscription().await?;
         let consumer = &self.target.consumer;

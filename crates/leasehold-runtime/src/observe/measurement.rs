@@ -475,7 +475,7 @@ pub enum Measurement<'a> {
     /// expire when its measurements end.
     #[non_exhaustive]
     TopicLag {
-        /// Identifies the database and the node in their process. Two databases can have the same names.
+        /// Identifies the database in its process. Two databases can have the same names.
         id: u64,
         /// The topic.
         topic: &'a str,
@@ -490,7 +490,7 @@ pub enum Measurement<'a> {
     /// [`TopicLag`](Self::TopicLag), which counts only the records that it has yet to copy into its queues.
     #[non_exhaustive]
     RelayStatus {
-        /// Identifies the database and the node in their process. Two databases can have the same names.
+        /// Identifies the database in its process. Two databases can have the same names.
         id: u64,
         /// The topic.
         topic: &'a str,

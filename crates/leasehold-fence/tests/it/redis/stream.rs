@@ -54,9 +54,9 @@ async fn the_read_after_a_skip_counts_all_entries_that_were_lost() {
     server.cli(&["XTRIM", KEY, "MAXLEN", "4"]);
     let gap = gap(&stream, "1-0#1").await;
     server.cli(&["XTRIM", KEY, "MAXLEN", "2"]);
-    assert_eq!(read(&stream, gap.skip_to()).await, "5-0#5 6-0#6");
     let loss_after = async |after| stream.read_batch(after, 100).await.unwrap().accepted_loss;
     assert_eq!(loss_after(gap.skip_to()).await.unwrap(), "the stream events has lost 3 entries after 1-0");
+    assert_eq!(read(&stream, gap.skip_to()).await, "5-0#5 6-0#6");
 
     for (after, is_loss) in [(Some("2-0"), true), (Some("5-0"), false), (Some("4-0#4"), false), (None, false)]
     {

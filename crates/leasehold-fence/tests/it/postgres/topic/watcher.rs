@@ -28,7 +28,8 @@ async fn records_arrive_after_the_watcher_was_killed() {
     let store = leasehold::connect("memory:").await.unwrap();
     let node = Node::builder(store).supervised_by(parent.get_cell()).start().await.unwrap();
     let stage = Stage { node, ..Stage::new(&server, Adapter::Tokio).await };
-    let root = parent.get_children().remove(0);
+    let guardian = parent.get_children().remove(0);
+    let root = guardian.get_children().remove(0);
     stage.call("subscribe('orders', 'copy', 1, 0)");
 
     // The hold's actors start first, so the only later child of the root is the watcher's supervisor.
