@@ -155,7 +155,7 @@ async fn open_session(
         return Err(exit);
     }
     require_shared_store(&session)?;
-    ancestor::refuse_deadlock(&session, &name, Exit::NOT_ACQUIRED).await?;
+    ancestor::refuse_deadlock(&session, name, Exit::NOT_ACQUIRED).await?;
     Ok(session)
 }
 

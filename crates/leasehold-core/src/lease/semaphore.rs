@@ -59,7 +59,7 @@ impl Lease {
         floor: Option<Fence>,
     ) -> Next {
         let mut next = self.settled(liveness);
-        next.fence = next.fence.or(floor.max(self.floor)).or(Some(Fence::FIRST));
+        next.fence = next.fence.or_else(|| floor.max(self.floor)).or(Some(Fence::FIRST));
         next.floor = None;
         let limit = limit.max(self.places());
         let created_at =

@@ -1,6 +1,7 @@
 //! Consumers of topics. Each applies exactly what has committed, once and in order (I36).
 
 mod admin;
+#[cfg(feature = "_all-tests")]
 mod contract;
 mod operating;
 mod shop;

@@ -4,8 +4,8 @@
 //! `tests/stored/write.sh` builds this file with the libraries of a release, and runs [`main`].
 
 use super::{
-    conversation::{self, Conversation, list, listen, node, process_in, store_with, url_in},
-    wire::{Exchange, Peer, Seen, Server, stream::FILLER},
+    conversation::{self, Conversation, list, listen, node, process_in, url_in},
+    wire::{Exchange, Peer, Seen, stream::FILLER},
 };
 use leasehold::{
     Node,
