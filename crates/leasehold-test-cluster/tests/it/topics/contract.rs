@@ -2,8 +2,9 @@
 //! SQLite with PostgreSQL.
 
 use leasehold::{Node, fence::sqlite::Database};
-use leasehold_test_cluster::run;
+use leasehold_test_cluster::{Replica, run};
 use leasehold_testkit::feeds::{assert_contract, assert_same, transcript};
+use tokio::sync::mpsc::unbounded_channel;
 
 const SEEDS: u64 = 6;
 
@@ -25,8 +26,15 @@ fn the_database_keeps_the_contract_and_answers_as_sqlite_does() {
     let transcripts = transcripts_of_sqlite();
     run(0..1, async |cluster| {
         let database = cluster.resource(());
-        let guard = Node::connect("memory:").await?.lease("hooks").acquire().await?;
-        let opened = guard.term().open("contract", database.clone()).await?;
+        let (sender, mut handles) = unbounded_channel();
+        let resource = database.clone();
+        let main = async move |replica: Replica| {
+            let guard = replica.node.lease("hooks").acquire().await?;
+            _ = sender.send(guard.term().open("contract", resource.clone()).await?);
+            Ok(guard)
+        };
+        cluster.start(1, main).await;
+        let opened = handles.recv().await.unwrap();
         assert_contract(&database, &opened).await;
         for (seed, wanted) in (0..).zip(&transcripts) {
             assert_same(seed, &transcript(&database, &opened, seed).await, wanted);
