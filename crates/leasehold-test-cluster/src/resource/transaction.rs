@@ -20,6 +20,8 @@ pub struct TestTransaction<T> {
     writes: Vec<Write<T>>,
     /// The appends, and the round of a relay.
     pub(super) topic_writes: Vec<TopicWrite>,
+    /// The key of the row that was loaded. The commit creates that row if it is missing.
+    loaded: Option<Key>,
     swap: Option<Swap>,
     /// The number of failovers before its beginning.
     failovers: u64,
@@ -98,12 +100,14 @@ impl<T: Send + 'static> Destination for TestResource<T> {
             opened: opened.clone(),
             writes: Vec::new(),
             topic_writes: Vec::new(),
+            loaded: None,
             swap: None,
             failovers,
         })
     }
 
     async fn load(&self, tx: &mut TestTransaction<T>, key: &Key) -> Result<Row, FencedError> {
+        tx.loaded = Some(key.clone());
         tx.row(key).await
     }
 
@@ -138,7 +142,10 @@ impl<T: Send + 'static> Destination for TestResource<T> {
 
     /// There are no row locks, so the commit compares the position again.
     async fn commit(tx: TestTransaction<T>) -> Result<(), FencedError> {
-        let TestTransaction { opened, writes, topic_writes, swap, failovers } = tx;
+        let TestTransaction { opened, writes, topic_writes, loaded, swap, failovers } = tx;
+        if let Some(key) = loaded {
+            lock(&opened.server.progress).entry(key).or_insert_with(|| Row::at(UNDECIDED));
+        }
         // Only a transaction that has changed the row is given to a handler.
         let Some(Swap { key, from, to }) = swap else { return Ok(()) };
         let server = opened.server.clone();
