@@ -91,12 +91,14 @@ impl Shared {
         let never_issued = |highest| {
             StoreErrorKind::NeverIssued { fence, highest, resource: request.resource.clone() }.into()
         };
-        let highest = lease.fence.max(accepted);
+        // The counter of a name that only a semaphore has used was never issued to anybody.
+        let counter = lease.fence.filter(|_| !lease.is_only_semaphore());
+        let highest = counter.max(accepted);
         if highest < Some(fence) {
             return Err(never_issued(highest));
         }
 
-        let later_fence = lease.fence.filter(|issued| *issued > fence);
+        let later_fence = counter.filter(|issued| *issued > fence);
         let is_past = later_fence.is_some() || (lease.is_young() && liveness == Liveness::Expired);
         if is_past && accepted <= Some(fence) && self.may_be_forgotten(fence).await? {
             let Some(highest) = later_fence else { return Err(never_issued(None)) };
