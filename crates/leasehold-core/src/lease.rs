@@ -174,7 +174,7 @@ impl Lease {
             (Owner::Successor(successor), _) => LeaseState::Reserved { successor, remaining },
             (Owner::Nobody | Owner::Holder(_), _) => LeaseState::Vacant,
         };
-        let counter = if self.is_only_semaphore() { None } else { settled.fence };
+        let counter = self.issued_counter();
         LeaseRecord { name: name.clone(), counter, state, predecessor: settled.predecessor }
     }
 

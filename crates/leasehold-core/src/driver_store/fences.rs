@@ -91,8 +91,7 @@ impl Shared {
         let never_issued = |highest| {
             StoreErrorKind::NeverIssued { fence, highest, resource: request.resource.clone() }.into()
         };
-        // The counter of a name that only a semaphore has used was never issued to anybody.
-        let counter = lease.fence.filter(|_| !lease.is_only_semaphore());
+        let counter = lease.issued_counter();
         let highest = counter.max(accepted);
         if highest < Some(fence) {
             return Err(never_issued(highest));

@@ -49,6 +49,11 @@ impl Lease {
         self.semaphore.is_some_and(|semaphore| semaphore.created_at == self.fence)
     }
 
+    /// Returns the counter, unless only a semaphore has used this name. That counter was never issued to anybody.
+    pub(crate) fn issued_counter(&self) -> Option<Fence> {
+        self.fence.filter(|_| !self.is_only_semaphore())
+    }
+
     /// Returns the state in which `limit` places are open. The lease must not be live. An entry that `is_new` gets
     /// `floor` as its counter, because each stored lease has one.
     pub(crate) fn open_semaphore(
