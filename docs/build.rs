@@ -13,28 +13,24 @@ use std::{
 /// The line of a scaffold that the example replaces.
 const PLACE: &str = "// The example goes here.\n";
 
-/// The files whose API documentation has recipes.
-const SOURCES: &[&str] = &[
-    "../crates/leasehold-fence/src/idempotent.rs",
-    "../crates/leasehold-fence/src/postgres/database.rs",
-    "../crates/leasehold-fence/src/postgres/marks.rs",
-    "../crates/leasehold-fence/src/postgres/once.rs",
-    "../crates/leasehold-fence/src/redis.rs",
-    "../crates/leasehold-fence/src/sqlite/once.rs",
-    "../crates/leasehold-fence/src/sqlx.rs",
-    "../crates/leasehold-fence/src/sqlx/opened.rs",
-];
+/// The folder whose API documentation has recipes.
+const SOURCES: &str = "../crates/leasehold-fence/src";
 
 type Result<T = ()> = std::result::Result<T, Box<dyn Error>>;
 
 fn main() -> Result {
     println!("cargo::rerun-if-changed=.");
+    println!("cargo::rerun-if-changed={SOURCES}");
+    // A file from an earlier build would let a test compile whose recipe is gone.
+    let output = env::var("OUT_DIR")?;
+    fs::remove_dir_all(&output)?;
+    fs::create_dir(&output)?;
     let mut pages = Vec::new();
     for readme in ["../README.md", "../crates/leasehold-entity/README.md"] {
         println!("cargo::rerun-if-changed={readme}");
         pages.push(PathBuf::from(readme));
     }
-    collect_pages(Path::new("."), &mut pages)?;
+    collect_files(Path::new("."), "md", &mut pages)?;
     pages.sort();
     let mut tests = String::new();
     let mut recipes = HashSet::new();
@@ -44,10 +40,11 @@ fn main() -> Result {
             .and_then(|()| write_recipes(&text, &mut recipes))
             .map_err(|error| format!("{}: {error}", page.display()))?;
     }
-    for source in SOURCES {
-        println!("cargo::rerun-if-changed={source}");
-        let text = printed_documentation(&fs::read_to_string(source)?);
-        write_recipes(&text, &mut recipes).map_err(|error| format!("{source}: {error}"))?;
+    let mut sources = Vec::new();
+    collect_files(Path::new(SOURCES), "rs", &mut sources)?;
+    for source in sources {
+        let text = printed_documentation(&fs::read_to_string(&source)?);
+        write_recipes(&text, &mut recipes).map_err(|error| format!("{}: {error}", source.display()))?;
     }
     write_output("examples.rs", &tests)
 }
@@ -56,13 +53,13 @@ fn write_output(name: &str, text: &str) -> Result {
     Ok(fs::write(Path::new(&env::var("OUT_DIR")?).join(name), text)?)
 }
 
-fn collect_pages(folder: &Path, pages: &mut Vec<PathBuf>) -> Result {
+fn collect_files(folder: &Path, extension: &str, files: &mut Vec<PathBuf>) -> Result {
     for entry in fs::read_dir(folder)? {
         let path = entry?.path();
         if path.is_dir() {
-            collect_pages(&path, pages)?;
-        } else if path.extension().is_some_and(|extension| extension == "md") {
-            pages.push(path);
+            collect_files(&path, extension, files)?;
+        } else if path.extension().is_some_and(|found| found == extension) {
+            files.push(path);
         }
     }
     Ok(())
