@@ -6,9 +6,11 @@
 
 pub(crate) mod admission;
 pub(crate) mod calls;
+pub(crate) mod connect;
 pub(crate) mod floors;
 pub(crate) mod handle;
 pub(crate) mod messenger;
+pub(crate) mod migrate;
 mod outage;
 pub(crate) mod pauses;
 pub(crate) mod store_client;

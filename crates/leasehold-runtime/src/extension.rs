@@ -10,8 +10,11 @@ mod entities;
 mod plain;
 
 pub use crate::{
-    fitness::Watchdog,
-    health::{Health, Ring, Witnesses},
+    health::{Health, Ring, Witnesses, fitness::Watchdog, unfit::Unfit},
+    leaders::shards::{
+        loads::PublishedLoads,
+        suspects::{Pause, Suspects},
+    },
     observe::{
         ambient::register_propagator,
         cause::error_pattern,
@@ -20,12 +23,7 @@ pub use crate::{
         spans::{OwnedSpan, local_parent},
         vitals::{ProbeResult, Vitals},
     },
-    shards::{
-        loads::PublishedLoads,
-        suspects::{Pause, Suspects},
-    },
     term::{Gate, Intercepted, StopRequest, StopTree, panic_text},
-    unfit::Unfit,
 };
 pub use entities::{Handler, HandlerActor, Input};
 pub use leasehold_core::json;
@@ -156,7 +154,7 @@ pub async fn shutdown_on_failure(
 ) -> std::io::Result<Stopped> {
     let failure = node.failure().await;
     before_shutdown();
-    crate::shutdown::shut_down(node, within, failure).await
+    crate::node::shutdown::shut_down(node, within, failure).await
 }
 
 /// Shuts a node down while the application drains its in-flight requests, which can still take locks.

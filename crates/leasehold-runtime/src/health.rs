@@ -1,24 +1,30 @@
-//! Gathers what [`Fitness`](crate::fitness::Fitness) needs for a verdict, and hands leases over as that demands.
+//! Gathers what [`Fitness`](crate::health::fitness::Fitness) needs for a verdict, and hands leases over as that demands.
 //!
 //! A replica hands over only to one that is ready. If none is, it keeps leading, and tries again.
 //!
 //! A *check* is a watch channel that contains `Some` while something is wrong. Several elections and groups can
 //! share one.
 
+pub(crate) mod fitness;
+pub(crate) mod member;
 mod probes;
+pub(crate) mod reachability;
 mod successors;
-mod witness;
+pub(crate) mod unfit;
+pub(crate) mod witnesses;
 
 pub(crate) use probes::Probes;
 pub(crate) use successors::{FurtherSuccessors, NextSuccessor};
-pub use witness::{Ring, Witnesses};
+pub use witnesses::{Ring, Witnesses};
 
 use crate::{
-    fitness::{Reports, Verdict, times::HANDOFF_DELAY},
     handoff::{Progress, Requester},
-    reachability::Monitors,
+    health::{
+        fitness::{Reports, Verdict, times::HANDOFF_DELAY},
+        reachability::Monitors,
+        unfit::{Check, Unfit},
+    },
     support::reply::Callback,
-    unfit::{Check, Unfit},
 };
 use futures_util::{StreamExt, stream::FuturesUnordered};
 use leasehold_core::{
@@ -192,7 +198,7 @@ impl Health {
         self.0.monitors.fitness().as_member = verdict;
     }
 
-    /// See [`Fitness::set_needed`](crate::fitness::Fitness::set_needed).
+    /// See [`Fitness::set_needed`](crate::health::fitness::Fitness::set_needed).
     pub(crate) fn set_needed(&self, is_needed: bool, now: Instant) {
         self.0.monitors.fitness().set_needed(is_needed, now);
     }

@@ -5,56 +5,41 @@
 
 #![cfg_attr(docsrs, feature(doc_cfg))]
 
-mod acquisition;
-pub mod admin;
+// The modules are layers, from the lowest to the highest. None imports a later one.
+pub mod observe;
+
+mod support;
+
+pub mod handoff;
+
+mod health;
+
+mod term;
+
 mod client;
-mod connect;
-mod context;
-mod departure;
-mod election;
-mod error;
+
+mod node;
+
+mod locks;
+
+mod leaders;
+
+mod feeds;
+
 #[doc(hidden)]
 pub mod extension;
-pub mod feed;
-mod fenced;
-mod finished;
-mod fitness;
-pub mod handoff;
-mod health;
-mod holding;
-mod lease;
-mod lease_options;
-mod migrate;
-mod node;
-pub mod observe;
-#[doc(hidden)]
-pub mod presence;
-mod queue;
-mod reachability;
-pub mod relay;
-pub mod resource;
-pub mod schedule;
-#[cfg(feature = "postgres")]
-pub mod session_lock;
-pub mod shards;
-pub mod shutdown;
-mod stop_plan;
-mod stopped;
-mod stored_errors;
-mod support;
-mod term;
-pub mod topic;
-mod unfit;
-mod worker;
 
 #[doc(hidden)]
 pub use client::handle::{StoreHandle, Subscription};
-pub use connect::{connect, connect_on};
-pub use election::{ElectError, Election, ElectionBuilder, Leader, LeaderElector, LeaderGuard, Position};
-pub use error::{ConfigError, HoldError, StartError};
-pub use fenced::Fenced;
-pub use finished::Finished;
-pub use lease::{Lease, LeaseGuard, Semaphore};
+pub use client::{
+    connect::{connect, connect_on},
+    migrate::migrate,
+};
+pub use feeds::{admin, feed, relay, topic};
+pub use leaders::{
+    election::{ElectError, Election, ElectionBuilder, Leader, LeaderElector, LeaderGuard, Position},
+    schedule, shards,
+};
 pub use leasehold_core as store;
 pub use leasehold_core::{
     Defeat, EncodeError, EndReason, Fence, FencedError, Grant, Held, LeaseName, Lost, LostCause, Mark,
@@ -63,12 +48,25 @@ pub use leasehold_core::{
     TraceContext, UnreadableNote, WorkEnd, Writer,
 };
 use leasehold_ractor_check as _;
-pub use migrate::migrate;
-pub use node::{Node, NodeBuilder};
+#[cfg(feature = "postgres")]
+pub use locks::session_lock;
+pub use locks::{
+    fenced::Fenced,
+    lease::{Lease, LeaseGuard, Semaphore},
+};
 #[doc(hidden)]
-pub use presence::RosterEntry;
+pub use node::presence::{self, RosterEntry};
+pub use node::{
+    Node, NodeBuilder,
+    error::{ConfigError, HoldError, StartError},
+    shutdown,
+};
 /// The version of ractor that [`Worker`]s must be written against.
 pub use ractor;
-pub use stopped::Stopped;
-pub use term::{Notice, Term};
-pub use worker::{BoxError, Tree, WorkResult, Worker};
+pub use term::{
+    Notice, Term,
+    finished::Finished,
+    resource,
+    stopped::Stopped,
+    worker::{BoxError, Tree, WorkResult, Worker},
+};

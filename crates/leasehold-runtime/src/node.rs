@@ -2,20 +2,29 @@
 
 mod builder;
 mod children;
+pub(crate) mod context;
+pub(crate) mod error;
 mod guardian;
+pub mod presence;
+pub(crate) mod queue;
 mod renewal_thread;
 mod root;
+pub mod shutdown;
 mod stop;
+pub(crate) mod stop_plan;
+mod witness;
 
 pub use builder::NodeBuilder;
 
 use crate::{
     client::handle::StoreHandle,
-    context::Context,
-    error::StartError,
-    queue::Queues,
-    stop_plan::{DEFAULT_STOP_TIMEOUT, StopPlan},
-    stopped::Stopped,
+    node::{
+        context::Context,
+        error::StartError,
+        queue::Queues,
+        stop_plan::{DEFAULT_STOP_TIMEOUT, StopPlan},
+    },
+    term::stopped::Stopped,
 };
 use children::{Child, Children, Reservation};
 use leasehold_core::{BoxFuture, ReplicaId, SharedStore};
@@ -78,7 +87,7 @@ impl WeakNode {
 
 impl Node {
     /// Opens the store at `url`, and starts a node on it with a generated replica id.
-    /// [`connect`](crate::connect) lists the addresses. [`Node::builder`] has more options.
+    /// [`connect`](crate::client::connect) lists the addresses. [`Node::builder`] has more options.
     ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")]

@@ -16,6 +16,7 @@ pub(crate) mod resources;
 pub(crate) mod sightings;
 pub(crate) mod spans;
 pub(crate) mod standing;
+pub(crate) mod stored_errors;
 pub(crate) mod subscriber;
 pub(crate) mod telemetry;
 pub(crate) mod vitals;

@@ -35,8 +35,8 @@ use crate::{
         watcher::WatcherMsg,
     },
     observe::{event::Events, measurement::Meters, spans::Traces},
-    stopped::WorstOutcome,
     support::reply::Reply,
+    term::stopped::WorstOutcome,
 };
 use in_flight::InFlight;
 use lasting_names::LastingNames;

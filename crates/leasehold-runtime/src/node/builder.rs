@@ -8,8 +8,10 @@ use super::{
 };
 use crate::{
     client::{floors::Floors, handle::StoreHandle, store_client::StoreClientArgs},
-    context::{Context, Shared},
-    error::StartError,
+    node::{
+        context::{Context, Shared},
+        error::StartError,
+    },
     observe::{
         ambient::register_propagator,
         event::{Event, Events, Observer},
@@ -18,11 +20,10 @@ use crate::{
         probe::Probe,
         resources::ResourceTelemetry,
         spans::{Propagator, Traces},
+        stored_errors::StoredErrors,
         vitals::Vitals,
     },
-    stopped::WorstOutcome,
-    stored_errors::StoredErrors,
-    term::WalkBudget,
+    term::{WalkBudget, stopped::WorstOutcome},
 };
 use leasehold_core::{
     BootClock, BoxFuture, Clock, NameError, ReplicaId, SharedStore, SystemWallClock, WallClock,

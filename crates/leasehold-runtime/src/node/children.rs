@@ -3,7 +3,7 @@
 //! Starting an actor can race with a shutdown. Each start therefore takes a [`Reservation`] first, which the
 //! shutdown either refuses or waits for.
 
-use crate::{stop_plan::StopPlan, stopped::Stopped};
+use crate::{node::stop_plan::StopPlan, term::stopped::Stopped};
 use leasehold_core::sync::lock;
 use ractor::{ActorCell, ActorId, ActorStatus};
 use std::{

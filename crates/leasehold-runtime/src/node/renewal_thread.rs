@@ -1,6 +1,6 @@
 //! The thread on which the nodes of a process can renew their leases.
 
-use crate::error::StartError;
+use crate::node::error::StartError;
 use std::{future::pending, io, sync::Arc, thread};
 use tokio::{
     runtime::{Builder, Handle},

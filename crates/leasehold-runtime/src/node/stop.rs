@@ -7,10 +7,12 @@
 use super::{children::Children, root::RootMsg};
 use crate::{
     client::{messenger::MessengerMsg, store_client::StoreClientMsg, watcher::WatcherMsg},
-    context::{Context, Shared},
-    stop_plan::StopPlan,
-    stopped::Stopped,
+    node::{
+        context::{Context, Shared},
+        stop_plan::StopPlan,
+    },
     support::reply::Reply,
+    term::stopped::Stopped,
 };
 use ractor::{ActorRef, ActorStatus};
 use std::time::Duration;

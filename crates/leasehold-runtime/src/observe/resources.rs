@@ -7,7 +7,7 @@ use super::{
     spans::Traces,
     telemetry,
 };
-use crate::stored_errors::StoredErrors;
+use crate::observe::stored_errors::StoredErrors;
 use leasehold_core::{FencedError, Mark, ReplicaId, causes, sync::lock};
 use std::{
     collections::BTreeMap,

@@ -1,6 +1,6 @@
 //! Counts the guards of a term. Code under a guard cannot be ended, so the term has to wait for it.
 
-use crate::unfit::Unfit;
+use crate::health::unfit::Unfit;
 use leasehold_core::sync::lock;
 use std::sync::Mutex;
 use tokio::sync::{Notify, watch};

@@ -5,7 +5,10 @@
 //! leaves for the next.
 
 use super::interception::Interceptor;
-use crate::{reachability::Monitors, support::reply::Callback, unfit::Check};
+use crate::{
+    health::{reachability::Monitors, unfit::Check},
+    support::reply::Callback,
+};
 use leasehold_core::{LeaseName, TraceContext, WorkEnd, sync::lock};
 use std::{
     any::{Any, type_name},

@@ -14,7 +14,7 @@ pub use keeper::OnFailure;
 pub use opened_actor::OpenedActor;
 
 use super::Term;
-use crate::reachability::{ConsumerMonitor, Monitor, Probe};
+use crate::health::reachability::{ConsumerMonitor, Monitor, Probe};
 use entry::Kind;
 use leasehold_core::{
     FencedError, Mark,

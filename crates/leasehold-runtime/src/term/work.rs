@@ -15,7 +15,7 @@ use super::{
     resources::Resources,
     supervised::EndRecord,
 };
-use crate::{reachability::Monitors, support::reply::Recipient};
+use crate::{health::reachability::Monitors, support::reply::Recipient};
 use leasehold_core::{Clock, WorkEnd, sync::lock};
 use std::sync::{
     Arc, Mutex, OnceLock,

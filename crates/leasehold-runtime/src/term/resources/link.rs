@@ -5,8 +5,8 @@ use super::{
     keeper::{ChildSpec, KeeperMsg, LastWrite, Status},
 };
 use crate::{
+    health::reachability::{Monitor, Probe},
     observe::resources::{ResourceTelemetry, cause_of},
-    reachability::{Monitor, Probe},
     term::{StopRequest, Term},
 };
 use leasehold_core::{

@@ -10,7 +10,7 @@ use crate::{
         search::{SearchResult, find_and_release, resolve_lost_release},
     },
     observe::{event::Happening, telemetry},
-    stopped::Stopped,
+    term::stopped::Stopped,
 };
 use leasehold_core::{
     AttemptId, Candidacy, Claim, Fence, LeaseName, Release, ReleaseOptions, Retry, StoreError,

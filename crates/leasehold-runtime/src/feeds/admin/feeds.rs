@@ -1,0 +1,215 @@
+//! The operations on a whole database or topic.
+
+use super::{
+    consumer::ConsumerAdmin,
+    error::{AdminError, AdminErrorKind},
+    history::History,
+    rules::offset_of,
+    selection::Rows,
+    status::{Change, ConsumerStatus, PartitionStatus, position_of},
+};
+use crate::{
+    feeds::topic::{Lag, Start, Topics, validate_count, validate_subscription, validate_topic},
+    observe::event::wall_clock,
+};
+use leasehold_core::feed::{
+    offsets::Skip,
+    topic::{self, Shard, Subscriber},
+};
+use std::{
+    fmt,
+    time::{Duration, UNIX_EPOCH},
+};
+
+/// All consumers that keep their offsets in the database `D`. Clones are cheap.
+///
+/// Each method can fail with `Failed` or `Unknown`, and names its other [errors](AdminErrorKind).
+#[derive(Clone)]
+pub struct Feeds<D> {
+    database: D,
+    is_dry_run: bool,
+}
+
+impl<D: Topics> Feeds<D> {
+    /// Sends no request. The database needs no topics, unless you use them.
+    pub const fn new(database: D) -> Self {
+        Self { database, is_dry_run: false }
+    }
+
+    /// With `true`, each operation only returns what it would change now, or why it would be refused. It does not find
+    /// out whether the role has the right to write.
+    #[must_use]
+    pub const fn dry_run(mut self, is_dry_run: bool) -> Self {
+        self.is_dry_run = is_dry_run;
+        self
+    }
+
+    /// Returns the operations on one consumer. It sends no request. The name of a relay begins with `relay:`.
+    pub fn consumer(&self, name: &str) -> ConsumerAdmin<D> {
+        ConsumerAdmin::new(self.database.clone(), self.is_dry_run, name)
+    }
+
+    /// Returns each consumer that has run or is subscribed, ordered by name and topic. A database without our tables
+    /// has none.
+    ///
+    /// It leaves out the rows that a split, a rename or an unsubscription has retired. A consumer that cannot reach the
+    /// database cannot report that there, so such a stall shows only in its log and its metrics.
+    ///
+    /// # Errors
+    /// Those of the database. `Failed` if row-level security could hide offsets from the role.
+    pub async fn list(&self) -> Result<Vec<ConsumerStatus>, AdminError> {
+        let rows = Rows::read(&self.database, None).await?;
+        let mut consumers = Vec::new();
+        for partitions in rows.plain().chunk_by(|a, b| a.key.consumer == b.key.consumer) {
+            consumers.push(ConsumerStatus {
+                name: partitions[0].key.consumer.clone(),
+                topic: None,
+                partitions: partitions.iter().map(PartitionStatus::of).collect(),
+                lag: None,
+                parked_keys: None,
+            });
+        }
+        // A program without topics has neither their functions nor a right to them. A subscription can lack its rows.
+        if !rows.topics().is_empty() || self.database.may_list_topics().await.map_err(AdminError::of_read)? {
+            consumers.extend(self.list_subscriptions(&rows).await?);
+        }
+        consumers.sort_by(|a, b| (&a.name, &a.topic).cmp(&(&b.name, &b.topic)));
+        Ok(consumers)
+    }
+
+    async fn list_subscriptions(&self, rows: &Rows) -> Result<Vec<ConsumerStatus>, AdminError> {
+        let lags = self.database.lags().await.map_err(AdminError::of_read)?;
+        let mut relays = Vec::new();
+        if lags.iter().any(|lag| lag.consumer.as_ref().is_some_and(|name| Subscriber::of(name).is_relay())) {
+            relays = self.database.statuses().await.map_err(AdminError::of_read)?;
+        }
+        let mut consumers = Vec::new();
+        for topic::Lag { topic, consumer, count, records, age } in lags {
+            let Some(name) = consumer.clone() else { continue };
+            let relay = relays.iter().find(|relay| relay.topic == topic && relay.consumer == name);
+            consumers.push(ConsumerStatus {
+                partitions: rows.shards(&topic, &name, count)?.iter().map(PartitionStatus::of).collect(),
+                lag: Some(Lag { consumer, records, age }),
+                parked_keys: relay.map(|relay| relay.parked_keys),
+                topic: Some(topic),
+                name,
+            });
+        }
+        Ok(consumers)
+    }
+
+    /// Returns whether new records would overtake older ones, or `None` if the role cannot find that out.
+    #[doc(hidden)]
+    pub async fn is_sequence_behind(&self) -> Result<Option<bool>, AdminError> {
+        self.database.is_sequence_behind().await.map_err(AdminError::of_read)
+    }
+
+    /// Returns the last 1,000 skips of all consumers, the newest first. Those by SQL are not among them.
+    ///
+    /// # Errors
+    /// Those of the database.
+    pub async fn skips(&self) -> Result<Vec<Skip>, AdminError> {
+        self.database.skips(None).await.map_err(AdminError::of_read)
+    }
+
+    /// Is [`Topic::subscribe`](crate::topic::Topic::subscribe), and returns the new shards, or none if the consumer is
+    /// subscribed. A name that begins with `relay:` subscribes a relay, whose `count` is 1.
+    ///
+    /// A dry run does not know the position at which [`Start::Next`] would begin.
+    ///
+    /// # Errors
+    /// `Invalid` for a bad name or count. `Refused` if the consumer is subscribed with another count, or if its name
+    /// is [retired](Self::revive).
+    pub async fn subscribe(
+        &self,
+        topic: &str,
+        consumer: &str,
+        count: u32,
+        start: Start,
+    ) -> Result<Vec<Change>, AdminError> {
+        validate_subscription(topic, consumer)?;
+        validate_count(count)?;
+        if Subscriber::of(consumer).is_relay() && count != 1 {
+            return Err(AdminError::invalid(format!("{consumer} is a relay, which has only one shard")));
+        }
+        match self.database.count(topic, consumer).await.map_err(AdminError::of_read)? {
+            Some(stored) if stored == count => return Ok(Vec::new()),
+            Some(stored) => {
+                return Err(AdminError::refused(format!(
+                    "{consumer} is subscribed to {topic} already, with {stored} shards; only a split raises that"
+                )));
+            }
+            None => {}
+        }
+        if self.database.is_retired(topic, consumer).await.map_err(AdminError::of_read)? {
+            return Err(AdminError::refused(format!(
+                "{consumer} was renamed or unsubscribed from {topic}, and would apply its records again; if you want \
+                 that, first run `leasehold feed revive {consumer} --topic {topic}`"
+            )));
+        }
+        let before = Rows::read(&self.database, Some(consumer)).await?;
+        let mut changes = Vec::new();
+        for key in Shard::keys(topic, consumer, count) {
+            let from = position_of(&before.get(key.clone()).row);
+            let to = from.clone().or_else(|| (start == Start::First).then(|| "0".to_owned()));
+            changes.push(Change::new(&key, from, to));
+        }
+        if !self.is_dry_run {
+            self.database.subscribe(topic, consumer, count, start).await.map_err(AdminError::of_write)?;
+            let after = Rows::read(&self.database, Some(consumer)).await?;
+            for (change, shard) in changes.iter_mut().zip(after.shards(topic, consumer, count)?) {
+                change.to = position_of(&shard.row);
+            }
+        }
+        Ok(changes)
+    }
+
+    /// Is [`Topic::revive`](crate::topic::Topic::revive): it lets a name that was renamed or unsubscribed be subscribed
+    /// again, and returns whether that name was retired.
+    ///
+    /// # Errors
+    /// `Invalid` for a bad name.
+    pub async fn revive(&self, topic: &str, consumer: &str) -> Result<bool, AdminError> {
+        validate_subscription(topic, consumer)?;
+        if self.is_dry_run {
+            return self.database.is_retired(topic, consumer).await.map_err(AdminError::of_read);
+        }
+        self.database.revive(topic, consumer).await.map_err(AdminError::of_write)
+    }
+
+    /// Is [`Topic::trim`](crate::topic::Topic::trim). A dry run estimates the number of records, by this host's clock.
+    ///
+    /// # Errors
+    /// `Invalid` for a bad name. `NotFound` if the topic has no consumer, because it then keeps all its records.
+    pub async fn trim(&self, topic: &str, age: Duration) -> Result<u64, AdminError> {
+        validate_topic(topic)?;
+        let rows = Rows::read(&self.database, None).await?;
+        let mut offsets = Vec::new();
+        for lag in self.database.lags().await.map_err(AdminError::of_read)? {
+            if lag.topic == topic
+                && let Some(consumer) = &lag.consumer
+            {
+                offsets.extend(
+                    rows.shards(topic, consumer, lag.count)?.iter().map(|shard| offset_of(&shard.row)),
+                );
+            }
+        }
+        let Some(lowest) = offsets.iter().map(|offset| offset.map_or(0, |offset| offset.number)).min() else {
+            let message =
+                format!("the topic {topic} has no consumer, so it keeps all its records; check its name");
+            return Err(AdminError::new(AdminErrorKind::NotFound, message));
+        };
+        if !self.is_dry_run {
+            return Ok(self.database.topic::<()>(topic).trim(age).await?);
+        }
+        let history = History::of(&self.database, topic).await?;
+        let last_old = history.offset_before(wall_clock().checked_sub(age).unwrap_or(UNIX_EPOCH)).await?;
+        Ok(last_old.number.min(lowest.saturating_sub(1)).saturating_sub(history.trimmed))
+    }
+}
+
+impl<D> fmt::Debug for Feeds<D> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Feeds").field("is_dry_run", &self.is_dry_run).finish_non_exhaustive()
+    }
+}

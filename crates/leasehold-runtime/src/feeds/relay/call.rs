@@ -1,0 +1,216 @@
+//! One call of the user's function.
+
+use super::error_text::storable;
+use crate::{
+    BoxError,
+    feeds::{
+        feed,
+        topic::{Event, decode},
+    },
+    support::supervision::error_text,
+};
+use leasehold_core::{
+    BoxFuture,
+    feed::{
+        relay::Delivery,
+        topic::{Offset, StoredRecord},
+    },
+    sync::lock,
+};
+use serde::de::DeserializeOwned;
+use std::{
+    fmt,
+    sync::{Arc, Mutex},
+    time::{Duration, SystemTime},
+};
+
+/// One attempt to deliver a record, as the function of [`Relay::run`](super::Relay::run) gets it.
+pub struct Call<T> {
+    event: Event<T>,
+    added_at: SystemTime,
+    failures: u32,
+    wish: Wish,
+}
+
+/// The last argument of [`Call::retry_in`].
+type Wish = Arc<Mutex<Option<Duration>>>;
+
+/// The user's function without its types. It decodes the value first.
+pub(super) type Function =
+    Box<dyn Fn(Delivery, Wish) -> Result<BoxFuture<'static, Result<(), BoxError>>, BoxError> + Send + Sync>;
+
+/// Why a call has failed.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct CallFailure {
+    /// It is fit to be stored, logged and traced.
+    pub(super) error: String,
+    /// The pause that the function has asked for.
+    pub(super) retry_in: Option<Duration>,
+}
+
+impl<T> Call<T> {
+    /// Returns the random UUID that `append` has returned. It is the same in each attempt, so send it as the
+    /// idempotency key.
+    #[must_use]
+    pub fn id(&self) -> &str {
+        &self.event.id
+    }
+
+    /// Returns the record's key.
+    #[must_use]
+    pub fn key(&self) -> &str {
+        &self.event.key
+    }
+
+    /// Returns the record's value.
+    #[must_use]
+    pub const fn value(&self) -> &T {
+        &self.event.value
+    }
+
+    /// Returns when the record was appended, by the database's clock.
+    #[must_use]
+    pub const fn added_at(&self) -> SystemTime {
+        self.added_at
+    }
+
+    /// Returns how many calls have failed for this record, under any leader. Those that a crash or a stop has cut off
+    /// do not count, so 0 does not prove that this is the first.
+    #[must_use]
+    pub const fn failures(&self) -> u32 {
+        self.failures
+    }
+
+    /// Sets the pause before the next attempt, in case this one fails, as for the header `Retry-After`.
+    ///
+    /// `wait` is kept between a second and an hour. [`Relay::retry`](super::Relay::retry) ends it early, and so may
+    /// [a new leader](super::Relay::run) after minutes in which no key has succeeded.
+    ///
+    /// Call it only if the receiver has answered. It tells the leader that its network works, which puts a handover off.
+    pub fn retry_in(&self, wait: Duration) {
+        *lock(&self.wish) = Some(wait);
+    }
+}
+
+impl<T> fmt::Debug for Call<T> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Call")
+            .field("id", &self.id())
+            .field("failures", &self.failures)
+            .finish_non_exhaustive()
+    }
+}
+
+pub(super) fn erase<T, Fut>(function: impl Fn(Call<T>) -> Fut + Send + Sync + 'static) -> Function
+where
+    T: DeserializeOwned + 'static,
+    Fut: Future<Output = Result<(), BoxError>> + Send + 'static,
+{
+    Box::new(move |delivery, wish| {
+        let Delivery { number, id, key, value, added_at, trace, failures } = delivery;
+        let offset = Offset { number, stamp: None };
+        let event = decode(StoredRecord { offset, id, key, value, added_at, trace })?.value;
+        Ok(Box::pin(function(Call { event, added_at, failures, wish })))
+    })
+}
+
+/// Makes the call. All of the user's code runs where a panic is caught, also the `Display` of its error, and the
+/// destructors of a call that has timed out.
+pub(super) async fn attempt(
+    function: &Function,
+    delivery: Delivery,
+    limit: Duration,
+) -> Result<(), CallFailure> {
+    const SUBJECT: &str = "the call";
+    let wish = Wish::default();
+    let call = async {
+        let work = function(delivery, wish.clone())?;
+        work.await
+    };
+    let call = async { feed::call(SUBJECT, limit, call).await.map_err(|error| error_text(&*error).into()) };
+    feed::catch_panic(SUBJECT, call)
+        .await
+        .map_err(|error| CallFailure { error: storable(&error.to_string()), retry_in: *lock(&wish) })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use leasehold_core::TraceContext;
+    use std::future::pending;
+
+    const LIMIT: Duration = Duration::from_secs(3);
+
+    async fn failure_of<Fut>(
+        value: &str,
+        function: impl Fn(Call<u64>) -> Fut + Send + Sync + 'static,
+    ) -> CallFailure
+    where
+        Fut: Future<Output = Result<(), BoxError>> + Send + 'static,
+    {
+        let delivery = Delivery {
+            number: 7,
+            id: "i".to_owned(),
+            key: "k".to_owned(),
+            value: value.to_owned(),
+            added_at: SystemTime::UNIX_EPOCH,
+            trace: TraceContext::NONE,
+            failures: 0,
+        };
+        attempt(&erase(function), delivery, LIMIT).await.unwrap_err()
+    }
+
+    #[derive(Debug, thiserror::Error)]
+    #[error("error sending request for url (https://hooks.example/T0/secret)")]
+    struct RequestError(#[source] BoxError);
+
+    #[tokio::test]
+    async fn an_error_has_its_sources_and_none_has_more_than_the_origin_of_a_url() {
+        let failure = failure_of("1", async |call: Call<u64>| {
+            call.retry_in(LIMIT);
+            Err(RequestError("no route to http://proxy:8080/?key=secret".into()).into())
+        });
+        let error = "error sending request for url (https://hooks.example/<hidden>): no route to http://proxy:8080/<hidden>";
+        assert_eq!(failure.await, CallFailure { error: error.to_owned(), retry_in: Some(LIMIT) });
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_timeout_and_a_bad_value_say_why_without_the_value() {
+        assert_eq!(failure_of("1", |_| pending()).await.error, "the call has not returned within 3s");
+        for (value, why) in [
+            ("\"secret\"", "invalid type: string, expected u64"),
+            ("null", "invalid type: null, expected u64"),
+            ("secret", "expected value at line 1 column 1"),
+        ] {
+            let error = failure_of(value, async |_| Ok(())).await.error;
+            assert!(error.contains(&format!("does not decode as `u64`: {why};")), "{error}");
+            assert!(!error.contains("secret"), "{error}");
+        }
+    }
+
+    #[derive(Debug)]
+    struct Explosive;
+
+    impl fmt::Display for Explosive {
+        fn fmt(&self, _: &mut fmt::Formatter<'_>) -> fmt::Result {
+            panic!("in Display")
+        }
+    }
+
+    impl std::error::Error for Explosive {}
+
+    #[tokio::test(start_paused = true)]
+    async fn a_panic_anywhere_in_the_users_code_is_a_failure() {
+        let error = failure_of("1", async |_| panic!("at https://h.example/secret")).await.error;
+        assert_eq!(error, "the call panicked: at https://h.example/<hidden>");
+        let before_future = |_| -> std::future::Ready<_> { panic!("early") };
+        assert_eq!(failure_of("1", before_future).await.error, "the call panicked: early");
+        let error = failure_of("1", async |_| Err(Explosive.into())).await.error;
+        assert_eq!(error, "the call panicked: in Display");
+        let hang = async |_| {
+            let _guard = crate::support::reply::OnDrop(|| panic!("in Drop"));
+            pending().await
+        };
+        assert_eq!(failure_of("1", hang).await.error, "the call panicked: in Drop");
+    }
+}
