@@ -56,7 +56,7 @@ jobs:
         with:
           persist-credentials: false
       - run: rustup toolchain install 1.100 --profile minimal
-      - run: cargo test --locked --no-fail-fast --tests -p leasehold-core -p leasehold
+      - run: cargo test --locked --no-fail-fast --tests -p leasehold-core -p leasehold-net -p leasehold
       - run: cargo test --locked -p leasehold-windows-tests --features all-libraries
       - if: runner.os == 'Windows'
         run: cargo test --locked -p leasehold-sqlite

@@ -3,9 +3,10 @@
 use http::{Response, StatusCode};
 use leasehold_core::{
     StoreErrorKind,
-    driver::{DriverError, link::is_refusal, root_cause, unreachable, untrusted},
+    driver::{DriverError, root_cause},
     error::chain,
 };
+use leasehold_net::{is_refusal, unreachable, untrusted};
 use object_store::{
     Error,
     client::{HttpError, HttpErrorKind},

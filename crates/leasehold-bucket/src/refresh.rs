@@ -5,7 +5,8 @@
 
 use crate::wire::Wire;
 use futures_util::future::BoxFuture;
-use leasehold_core::{driver::link::Credentials, sync::lock};
+use leasehold_core::sync::lock;
+use leasehold_net::Credentials;
 use object_store::{
     CredentialProvider, Error, Result,
     aws::{AwsCredential, AwsCredentialProvider},

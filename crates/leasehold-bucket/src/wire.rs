@@ -17,12 +17,9 @@ use hyper_util::{
 };
 use leasehold_core::{
     BootClock, Clock,
-    driver::{
-        ServerClock,
-        link::{Dialer, Limits, Pool, Reply},
-    },
+    driver::{ServerClock, link::Limits},
 };
-use leasehold_net::{Connector, TlsClient};
+use leasehold_net::{Connector, Dialer, Pool, Reply, TlsClient};
 use object_store::{
     ClientOptions,
     client::{

@@ -3,8 +3,9 @@
 use http::StatusCode;
 use leasehold_core::{
     StoreErrorKind,
-    driver::{DriverError, link::is_refusal, root_cause, unreachable, untrusted},
+    driver::{DriverError, root_cause},
 };
+use leasehold_net::{is_refusal, unreachable, untrusted};
 use std::{error::Error, time::Duration};
 
 /// A request that failed.

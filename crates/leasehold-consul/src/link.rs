@@ -21,9 +21,10 @@ use leasehold_core::{
     driver::{
         ServerClock,
         address::Host,
-        link::{Dialer, Limits, Pool, Reply, is_renewal},
+        link::{Limits, is_renewal},
     },
 };
+use leasehold_net::{Dialer, Pool, Reply};
 use std::{
     sync::Arc,
     time::{Duration, SystemTime},

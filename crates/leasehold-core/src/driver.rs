@@ -39,8 +39,6 @@
 //! stays usable.
 
 pub mod address;
-mod certificate;
-mod connecting;
 mod documents;
 mod doubt;
 mod entry;
@@ -51,7 +49,6 @@ pub mod head;
 mod layout;
 #[doc(hidden)]
 pub mod link;
-mod lookup;
 mod observed;
 mod pages;
 #[doc(hidden)]
@@ -60,8 +57,6 @@ mod server_clock;
 mod subscription;
 mod swap;
 
-pub use certificate::untrusted;
-pub use connecting::unreachable;
 pub use documents::{Change, Changes, Content, Document, Documents, ListedDocuments, Revision};
 pub use doubt::{or_doubt, renewal_patience};
 pub(crate) use entry::OWN_GROUP;

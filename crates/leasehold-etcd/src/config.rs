@@ -7,10 +7,12 @@ mod members;
 use hyper_util::client::legacy::connect::HttpConnector;
 use leasehold_core::{
     StoreErrorKind,
-    driver::address::{Host, Secret, refuse},
-    driver::link::{Dialer, Limits},
+    driver::{
+        address::{Host, Secret, refuse},
+        link::Limits,
+    },
 };
-use leasehold_net::{Connector, TlsClient};
+use leasehold_net::{Connector, Dialer, TlsClient};
 use std::{fmt, sync::Arc, time::Duration};
 use tonic::transport::{Channel, Endpoint, Error, Uri};
 use tower::ServiceExt;

@@ -2,9 +2,10 @@
 
 use leasehold_core::{
     StoreErrorKind,
-    driver::{DriverError, root_cause, unreachable, untrusted},
+    driver::{DriverError, root_cause},
     error::chain,
 };
+use leasehold_net::{unreachable, untrusted};
 use std::{error::Error, fmt, time::Duration};
 use tonic::{Code, ConnectError, Status};
 

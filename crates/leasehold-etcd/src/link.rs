@@ -19,11 +19,12 @@ use futures_util::{Stream, stream};
 use leasehold_core::{
     StoreErrorKind,
     driver::{
-        link::{Credentials, Dialer, LOGIN, Limits, backoff, either_ok, first_ok, is_renewal},
+        link::{Limits, backoff, either_ok, first_ok, is_renewal},
         or_doubt,
     },
     sync::spawn,
 };
+use leasehold_net::{Credentials, Dialer, LOGIN};
 use std::{
     io,
     pin::pin,

@@ -22,8 +22,8 @@ use kube::{
     Client, Config, Error,
     client::{Body, ConfigExt, RustlsTlsError},
 };
-use leasehold_core::driver::{ServerClock, link::Dialer};
-use leasehold_net::{Direct, ensure_provider};
+use leasehold_core::driver::ServerClock;
+use leasehold_net::{Dialer, Direct, ensure_provider};
 use percent_encoding::percent_decode_str;
 use std::{io, sync::Arc, time::Duration};
 use tokio::time::timeout;

@@ -1,10 +1,8 @@
 //! Classifies failed requests: why they failed, and whether they may have been carried out.
 
 use kube::{Error, core::Status};
-use leasehold_core::{
-    StoreErrorKind, causes,
-    driver::{DriverError, link::is_refusal, unreachable, untrusted},
-};
+use leasehold_core::{StoreErrorKind, causes, driver::DriverError};
+use leasehold_net::{is_refusal, unreachable, untrusted};
 use std::time::Duration;
 
 /// No response arrived within this time.

@@ -11,8 +11,9 @@ use k8s_openapi::api::coordination::v1::Lease;
 use kube::{Api, Client, Error, api::PostParams};
 use leasehold_core::driver::{
     ServerClock,
-    link::{Credentials, Dialer, Limits, Pool, Reply, is_renewal},
+    link::{Limits, is_renewal},
 };
+use leasehold_net::{Credentials, Dialer, Pool, Reply};
 use std::{
     sync::{
         Arc,

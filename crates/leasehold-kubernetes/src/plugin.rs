@@ -6,7 +6,7 @@
 use base64::{Engine, prelude::BASE64_STANDARD};
 use k8s_openapi::jiff::Timestamp;
 use kube::config::{AuthInfo, ExecConfig, ExecInteractiveMode};
-use leasehold_core::driver::link::LOGIN as LOGIN_TIMEOUT;
+use leasehold_net::LOGIN as LOGIN_TIMEOUT;
 use serde::Deserialize;
 use serde_json::json;
 use std::{

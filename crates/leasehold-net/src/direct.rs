@@ -1,9 +1,9 @@
 //! Opens TCP connections without a proxy, at the address that the driver's [`Dialer`] chooses.
 
+use crate::Dialer;
 use futures_util::future::BoxFuture;
 use http::Uri;
 use hyper_util::{client::legacy::connect::HttpConnector, rt::TokioIo};
-use leasehold_core::driver::link::Dialer;
 use std::{
     error::Error,
     net::SocketAddr,

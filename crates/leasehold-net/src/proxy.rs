@@ -1,7 +1,7 @@
 //! Opens TCP connections through the proxy that the environment names.
 
 use crate::{
-    TlsClient,
+    Dialer, TlsClient,
     direct::{ConnectResult, Direct},
 };
 use futures_util::future::BoxFuture;
@@ -18,7 +18,6 @@ use leasehold_core::{
     StoreErrorKind,
     driver::{
         address::{variable, warn_once},
-        link::Dialer,
         root_cause,
     },
 };

@@ -2,11 +2,8 @@
 
 mod relayed;
 
-use leasehold_core::{
-    StoreErrorKind,
-    driver::{DriverError, unreachable, untrusted},
-    error::chain,
-};
+use leasehold_core::{StoreErrorKind, driver::DriverError, error::chain};
+use leasehold_net::{unreachable, untrusted};
 use relayed::PermanentError;
 use std::{error::Error, fmt::Write, time::Duration};
 use tokio_postgres::error::{DbError, Severity, SqlState};

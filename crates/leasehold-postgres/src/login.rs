@@ -9,13 +9,10 @@ use crate::{
 };
 use leasehold_core::{
     AttemptId, StoreErrorKind,
-    driver::{
-        DriverError,
-        link::{first_ok, lookup},
-        unreachable,
-    },
+    driver::{DriverError, link::first_ok},
     sync::lock,
 };
+use leasehold_net::{lookup, unreachable};
 use std::{
     net::{IpAddr, SocketAddr},
     sync::Mutex,

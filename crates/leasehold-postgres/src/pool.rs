@@ -45,10 +45,11 @@ use leasehold_core::{
     StoreErrorKind, Verb,
     driver::{
         DriverError,
-        link::{Batch, Batcher, Caller, either_ok, inherit_renewal, is_renewal},
+        link::{either_ok, inherit_renewal, is_renewal},
     },
     sync::lock,
 };
+use leasehold_net::{Batch, Batcher, Caller};
 use slot::{BlockingGuard, ConnectResult, Slot};
 use std::{
     sync::{

@@ -61,11 +61,12 @@ use leasehold_core::{
     driver::{
         DriverError, ServerClock,
         address::Host,
-        link::{Batcher, Dialer, either_ok, first_ok, is_renewal},
+        link::{either_ok, first_ok, is_renewal},
         or_doubt,
     },
     sync::lock,
 };
+use leasehold_net::{Batcher, Dialer};
 use redis::{ErrorKind, FromRedisValue, RedisError, Value, aio::PubSub};
 use replicas::WaitPool;
 use sentinels::{Sentinels, Verdict, failover_error};

@@ -1,9 +1,7 @@
 //! Converts Redis errors to [`DriverError`]s, and decides whether the failed request may have taken effect.
 
-use leasehold_core::{
-    StoreErrorKind,
-    driver::{DriverError, unreachable, untrusted},
-};
+use leasehold_core::{StoreErrorKind, driver::DriverError};
+use leasehold_net::{unreachable, untrusted};
 use redis::{ErrorKind, RedisError};
 use std::time::Duration;
 

@@ -1,9 +1,7 @@
 //! Classifies failed requests: why they failed, and whether they may have been carried out.
 
-use leasehold_core::{
-    StoreErrorKind,
-    driver::{DriverError, unreachable, untrusted},
-};
+use leasehold_core::{StoreErrorKind, driver::DriverError};
+use leasehold_net::{unreachable, untrusted};
 use zookeeper_client::Error;
 
 const PERMISSION_ADVICE: &str = "the user needs all permissions on the nodes below the chroot, which belong to the user that \

@@ -1,8 +1,8 @@
 //! Asks one server of the ensemble for its status, on a separate connection.
 
 use crate::tunnel;
-use leasehold_core::driver::{address::Host, link::Dialer};
-use leasehold_net::TlsClient;
+use leasehold_core::driver::address::Host;
+use leasehold_net::{Dialer, TlsClient};
 use std::{io, time::Duration};
 use tokio::{
     io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt},

@@ -7,8 +7,8 @@
 //! Other processes can reach that port too. So if a client certificate is configured, a tunnel forwards only
 //! the connections that this process has made.
 
-use leasehold_core::driver::{address::Host, link::Dialer};
-use leasehold_net::TlsClient;
+use leasehold_core::driver::address::Host;
+use leasehold_net::{Dialer, TlsClient};
 use std::{
     fs, io,
     net::{Ipv4Addr, SocketAddr},

@@ -1,6 +1,6 @@
 //! Why a driver's request failed, and what is known of its outcome.
 
-use super::lookup::slow_lookup;
+use super::link::slow_lookup;
 use crate::{LeaseName, StoreError, StoreErrorKind, Verb, error::chain};
 use std::{error::Error, sync::Arc};
 

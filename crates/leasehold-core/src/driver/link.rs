@@ -1,7 +1,5 @@
-//! Building blocks for drivers that talk to a server: time limits, batches, hedged requests, dialling,
-//! connection pools, DNS lookups, and credentials.
-//!
-//! Not part of the stable API.
+//! The time limits of requests to a server, and what happens when an answer is late. `leasehold-net` makes the
+//! connections.
 //!
 //! # Timeouts
 //! The default timeouts are multiples of *R*, the round-trip limit of [`Limits`]. It is a sixth of the
@@ -56,46 +54,17 @@
 //! A process that leads or waits keeps two connections to Redis or PostgreSQL, three to Consul, and one to
 //! etcd, ZooKeeper or Kubernetes. Requests to S3 share a few, which the service closes when they are idle.
 //! When an etcd store is opened, it also connects once to each other member in the URL, to read its status.
-//!
-//! # Throttling
-//! A request that gets HTTP 429 is repeated after `Retry-After` and a jittered back-off, within the timeout
-//! for one response. So is a read that gets HTTP 503. After a write that gets 503, the entry is read to find
-//! out whether the write was made. ZooKeeper's `THROTTLEDOP` is treated like 429, and etcd's "too many
-//! requests" is repeated up to five times.
-//!
-//! # Credentials
-//! | Source | When it is read again |
-//! |---|---|
-//! | `password_file`, certificates and keys | for each new connection or login |
-//! | Consul's `token_file` | for each request |
-//! | a kubeconfig, and the files that it names | after a 401, and every five minutes |
-//! | a kubeconfig's `exec` plugin | after a 401, and after half of the credentials' lifetime |
-//! | the source of S3 keys | after a refusal, and up to five minutes before the keys expire |
-//!
-//! One load serves all requests of a store, and goes on if they time out. Until the old credentials expire,
-//! requests use them and do not wait. Repeated loads back off for up to 5 s. A kubeconfig that now selects
-//! another server or namespace is ignored. A plugin may run for 60 s and print 1 MiB, and gets the terminal's
-//! input only when the store is opened.
 
-mod batch;
-mod credentials;
 mod dial;
-mod dialer;
 mod hedge;
 mod limits;
-mod pool;
 mod renewal;
-#[cfg(test)]
-mod tests;
+mod slow_lookup;
 
-pub use super::lookup::{SlowLookup, lookup, slow_lookup};
-pub use batch::{Batch, Batcher, Caller};
-pub use credentials::{Credentials, LOGIN};
-pub use dialer::Dialer;
 pub use hedge::{either_ok, first_ok};
 pub use limits::Limits;
-pub use pool::{Pool, Reply, is_refusal};
 pub use renewal::{as_renewal, inherit_renewal, is_renewal};
+pub use slow_lookup::{AwaitedLookup, SLOW_THRESHOLD, SlowLookup, slow_lookup};
 
 use crate::{AttemptId, backoff::Backoff};
 use std::time::Duration;

@@ -63,7 +63,7 @@ fn parse_prefix(text: &str) -> Result<Arc<str>, StoreErrorKind> {
 mod tests {
     use super::*;
     use leasehold_core::driver::address::Secret;
-    use leasehold_core::driver::link::Dialer;
+    use leasehold_net::Dialer;
     use std::time::Duration;
 
     #[test]

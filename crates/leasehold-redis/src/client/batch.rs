@@ -6,9 +6,10 @@ use leasehold_core::{
     StoreErrorKind,
     driver::{
         DriverError,
-        link::{Batch, inherit_renewal, is_renewal},
+        link::{inherit_renewal, is_renewal},
     },
 };
+use leasehold_net::Batch;
 use redis::Value;
 use std::sync::{Arc, atomic::Ordering::Relaxed};
 

@@ -4,8 +4,7 @@
 //! pool. So this module opens the socket itself.
 
 use crate::{config::Config, error::is_from_server};
-use leasehold_core::driver::link::Dialer;
-use leasehold_net::{TlsClient, Verify, ensure_provider};
+use leasehold_net::{Dialer, TlsClient, Verify, ensure_provider};
 use redis::{Client, ConnectionAddr, RedisError, aio::PubSub};
 use rustls::pki_types::ServerName;
 use std::{net::SocketAddr, sync::Arc};

@@ -16,11 +16,8 @@
 
 use super::{Client, Connection, RetryHistory};
 use crate::{config::Wait, error::is_connection_lost, script::Request};
-use leasehold_core::{
-    StoreErrorKind,
-    driver::{DriverError, link::Dialer},
-    sync::lock,
-};
+use leasehold_core::{StoreErrorKind, driver::DriverError, sync::lock};
+use leasehold_net::Dialer;
 use redis::{RedisError, Value};
 use std::sync::Mutex;
 use tokio::sync::{self, Semaphore, oneshot, watch};

@@ -29,11 +29,12 @@ use leasehold_core::{
     driver::{
         DriverError,
         address::Host,
-        link::{Dialer, either_ok, first_ok},
+        link::{either_ok, first_ok},
         or_doubt,
     },
     sync::lock,
 };
+use leasehold_net::Dialer;
 use redis::RedisError;
 use std::{pin::pin, sync::atomic::Ordering::Relaxed, time::Duration};
 use tokio::{

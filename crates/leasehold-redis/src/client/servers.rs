@@ -8,13 +8,10 @@ use crate::{
 use futures_util::future::{FutureExt, join_all};
 use leasehold_core::{
     StoreErrorKind,
-    driver::{
-        DriverError,
-        address::Host,
-        link::{Dialer, lookup},
-    },
+    driver::{DriverError, address::Host},
     sync::lock,
 };
+use leasehold_net::{Dialer, lookup};
 use redis::{
     AsyncConnectionConfig, Client, ConnectionAddr, FromRedisValue, RedisError, RedisFuture, Value,
     aio::{MultiplexedConnection, PubSub},

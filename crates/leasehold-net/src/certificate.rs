@@ -1,6 +1,6 @@
 //! Explains why a server's certificate was refused.
 
-use crate::StoreErrorKind;
+use leasehold_core::StoreErrorKind;
 
 /// What to tell the user if an error message contains any of the patterns.
 struct Advice {

@@ -2,10 +2,22 @@
 //!
 //! At most one load runs at a time, in a task of its own. Loads are spaced by a back-off, so that a server
 //! that keeps refusing the credentials is not flooded with logins.
+//!
+//! | Source | When it is read again |
+//! |---|---|
+//! | `password_file`, certificates and keys | for each new connection or login |
+//! | Consul's `token_file` | for each request |
+//! | a kubeconfig, and the files that it names | after a 401, and every five minutes |
+//! | a kubeconfig's `exec` plugin | after a 401, and after half of the credentials' lifetime |
+//! | the source of S3 keys | after a refusal, and up to five minutes before the keys expire |
+//!
+//! One load serves all requests of a store, and goes on if they time out. Until the old credentials expire,
+//! requests use them and do not wait. Repeated loads back off for up to 5 s. A kubeconfig that now selects
+//! another server or namespace is ignored. A plugin may run for 60 s and print 1 MiB, and gets the terminal's
+//! input only when the store is opened.
 
-use super::backoff;
-use crate::{BoxFuture, backoff::Backoff, sync::lock};
 use futures_util::{FutureExt, future::Shared};
+use leasehold_core::{BoxFuture, backoff::Backoff, driver::link::backoff, sync::lock};
 use std::{
     fmt,
     sync::{Arc, Mutex},

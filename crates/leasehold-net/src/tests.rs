@@ -2,7 +2,8 @@
 
 use super::*;
 use futures_util::future::join_all;
-use std::cell::Cell;
+use leasehold_core::driver::link::{Limits, as_renewal};
+use std::{cell::Cell, time::Duration};
 use tokio::time::{Instant, sleep, timeout};
 
 const S: Duration = Duration::from_secs(1);

@@ -12,7 +12,11 @@
 //!
 //! The addresses keep the resolver's order, except that those of doubted connections come last.
 
-use crate::{BootClock, Clock, Moment, sync::lock};
+use leasehold_core::{
+    BootClock, Clock, Moment,
+    driver::link::{AwaitedLookup, SLOW_THRESHOLD},
+    sync::lock,
+};
 use std::{
     collections::BTreeMap,
     io,
@@ -20,12 +24,9 @@ use std::{
     pin::pin,
     sync::{Arc, Mutex},
     thread,
-    time::Duration,
 };
 use tokio::{sync::watch, time::timeout};
 
-/// A lookup that takes at least this long counts as slow. This is half of the shortest connect timeout.
-const SLOW_THRESHOLD: Duration = Duration::from_millis(500);
 /// The maximum number of concurrent lookups of one name. Several are allowed because a lookup may be stuck
 /// waiting for a lost packet.
 const MAX_THREADS_PER_NAME: usize = 4;
@@ -88,7 +89,10 @@ impl NameState {
 
         let answer_tx = watch::Sender::new(None);
         spawn_resolver(host.to_owned(), answer_tx.clone(), resolve)?;
-        let running = self.running.insert(RunningLookup { started_at: now, last_spawned_at: now, answer_tx });
+        // With an earlier answer, no connection waits for the lookup.
+        let _awaited = self.last_good.is_none().then(|| AwaitedLookup::begin(host));
+        let running =
+            self.running.insert(RunningLookup { started_at: now, last_spawned_at: now, answer_tx, _awaited });
         Ok(running.answer_tx.subscribe())
     }
 }
@@ -100,20 +104,11 @@ struct RunningLookup {
     last_spawned_at: Moment,
     /// Each thread has a clone, and the first answer counts.
     answer_tx: watch::Sender<Option<Answer>>,
-}
-
-/// An error that names a slow DNS lookup as the reason why a store cannot connect.
-#[derive(Debug, Clone, thiserror::Error)]
-#[error(
-    "the lookup of the name {host} has had no answer for {waited:.1?}; check the DNS servers of this host"
-)]
-pub struct SlowLookup {
-    host: String,
-    waited: Duration,
+    _awaited: Option<AwaitedLookup>,
 }
 
 /// Resolves a host name or an IP address to socket addresses. Those that a
-/// [`Dialer`](super::link::Dialer) has doubted come last.
+/// [`Dialer`](crate::Dialer) has doubted come last.
 ///
 /// If the resolver fails, or has had no answer for 500 ms, this returns the last good answer that the process
 /// got for the name. An answer that the name does not exist is no such failure.
@@ -136,29 +131,11 @@ pub async fn lookup(host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
 }
 
 /// Makes [`lookup`] return `address` after the other addresses of `host`.
-pub(super) fn try_last(host: &str, address: SocketAddr) {
+pub(crate) fn try_last(host: &str, address: SocketAddr) {
     // An IP address is not among the names.
     if let Some(state) = lock(&NAMES).get_mut(host) {
         state.record_doubt(address);
     }
-}
-
-/// Returns a slow lookup that keeps a store from connecting to one of the hosts in its address.
-#[must_use]
-pub fn slow_lookup(address: &str) -> Option<SlowLookup> {
-    let names = lock(&NAMES);
-    for (host, state) in names.iter() {
-        let now = BootClock.now();
-        let Some(running) = &state.running else { continue };
-        let waited = now.since(running.started_at);
-        // Skip the scheme, which may equal a host name.
-        let is_in_address = address.split(['/', ',', ':', '@']).skip(1).any(|part| part == host);
-        // With an earlier answer, no connection waits for the lookup.
-        if is_in_address && waited >= SLOW_THRESHOLD && state.last_good.is_none() {
-            return Some(SlowLookup { host: host.clone(), waited });
-        }
-    }
-    None
 }
 
 /// Returns the answer of a fresh lookup, or else the last good one. `resolve` is the blocking resolver, which
@@ -192,7 +169,7 @@ async fn lookup_with(
     match (last_good, failure) {
         (Some(addresses), failure) => {
             let error = failure.map(|error| error.to_string());
-            tracing::info!(host, error, "the lookup of a name is slow or has failed; using its last answer");
+            tracing::info!(target: "leasehold_core::driver::lookup", host, error, "the lookup of a name is slow or has failed; using its last answer");
             Ok(addresses)
         }
         (None, Some(error)) => Err(error),
@@ -235,9 +212,9 @@ fn is_no_such_name(error: &io::Error) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{StoreErrorKind, Verb, driver::DriverError};
     use futures_util::FutureExt;
-    use std::sync::mpsc;
+    use leasehold_core::{StoreErrorKind, Verb, driver::DriverError};
+    use std::{sync::mpsc, time::Duration};
     use tokio::time::sleep;
 
     const HOST: &str = "slow.invalid";
@@ -300,7 +277,7 @@ mod tests {
         let error_blames_lookup = |store| {
             let error = DriverError::refused(StoreErrorKind::TimedOut(SLOW_THRESHOLD));
             let error = error.into_store_error(Verb::Renew, store, None);
-            crate::driver::root_cause(&error).contains("the lookup of the name slow.invalid")
+            leasehold_core::driver::root_cause(&error).contains("the lookup of the name slow.invalid")
         };
         assert!(error_blames_lookup("etcd://a:2379,slow.invalid:2379"));
         assert!(!error_blames_lookup("etcd://not-slow.invalid:2379"));

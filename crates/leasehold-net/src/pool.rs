@@ -1,8 +1,16 @@
 //! Sends requests through an HTTP client, and replaces the client, with all its connections, when it stops
 //! answering.
+//!
+//! # Throttling
+//! A request that gets HTTP 429 is repeated after `Retry-After` and a jittered back-off, within the timeout
+//! for one response. So is a read that gets HTTP 503. After a write that gets 503, the entry is read to find
+//! out whether the write was made. ZooKeeper's `THROTTLEDOP` is treated like 429, and etcd's "too many
+//! requests" is repeated up to five times.
 
-use super::{Limits, backoff};
-use crate::sync::lock;
+use leasehold_core::{
+    driver::link::{Limits, backoff},
+    sync::lock,
+};
 use std::{
     convert::Infallible,
     future::pending,

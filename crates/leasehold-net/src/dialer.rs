@@ -6,11 +6,8 @@
 //!
 //! The rule does not cover the nodes of a Redis Cluster, or servers behind an HTTP proxy, which other code dials.
 
-use super::first_ok;
-use crate::{
-    driver::lookup::{lookup, try_last},
-    sync::lock,
-};
+use crate::lookup::{lookup, try_last};
+use leasehold_core::{driver::link::first_ok, sync::lock};
 use std::{
     collections::BTreeMap,
     io, mem,

@@ -8,8 +8,11 @@
 //! waiting for a locked row, afterwards, so that it delays no other caller. Renewals are batched separately,
 //! because they have a longer timeout.
 
-use super::renewal::is_renewal;
-use crate::{StoreErrorKind, driver::DriverError, sync::lock};
+use leasehold_core::{
+    StoreErrorKind,
+    driver::{DriverError, link::is_renewal},
+    sync::lock,
+};
 use std::{
     sync::{
         Arc, Mutex,
