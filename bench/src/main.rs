@@ -92,6 +92,11 @@ mod topics;
 mod waiters;
 mod workers;
 
+#[cfg(feature = "unreleased")]
+use leasehold_core::internal::{link, sync};
+#[cfg(not(feature = "unreleased"))]
+use leasehold_core::{driver::link, sync};
+
 use anyhow::{Context, bail};
 use std::{fs, num::NonZero, path::Path};
 use table::Table;

@@ -66,7 +66,7 @@ impl Host {
             Self::ElectedWorker => {
                 let timed = Mutex::new(Some(timed));
                 let election = node.election("work").ttl(TTL).lead(move |term| {
-                    let timed = leasehold_core::sync::lock(&timed).take();
+                    let timed = crate::sync::lock(&timed).take();
                     async move {
                         timed.ok_or("the first term was lost")?.await;
                         term.quiescing().await;

@@ -3,11 +3,9 @@
 use leasehold::{
     ReplicaId, SharedStore,
     handoff::{HandoffId, To},
-    store::{
-        Inbox, TraceContext,
-        handoff::request::{self, News, Request},
-    },
+    store::{Inbox, TraceContext},
 };
+use leasehold_core::internal::handoff::request::{self, News, Request};
 use leasehold_testkit::steps::within;
 use std::time::Duration;
 use tokio::runtime::Handle;

@@ -1,7 +1,6 @@
 //! Counts the requests and the bytes that pass a relay, whichever client sends them.
 
-use crate::{holds::relay::Tap, server::Kind};
-use leasehold_core::sync::lock;
+use crate::{holds::relay::Tap, server::Kind, sync::lock};
 use std::sync::{Arc, Mutex};
 
 const HTTP2_PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";

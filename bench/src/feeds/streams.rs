@@ -4,6 +4,7 @@
 use crate::{
     cores::Cores,
     server::cpu_of_tree,
+    sync::lock,
     table::{
         Figure::{Percent, Rate, Time},
         Table, median,
@@ -14,7 +15,6 @@ use leasehold::{
     BoxError, LeaseGuard, Node,
     feed::{Consumer, Handler, Record},
 };
-use leasehold_core::sync::lock;
 use leasehold_fence::{
     redis::{Connection, Entry, Stream},
     sqlx::{Database, Transaction},

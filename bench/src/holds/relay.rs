@@ -3,8 +3,9 @@
 //! One thread reads all connections, so that an event for a hundred clients wakes no hundred threads. Another delivers the
 //! replies, because tokio's timers round up to whole milliseconds.
 
+use crate::sync::lock;
 use leasehold::store::{BootClock, Clock};
-use leasehold_core::{Moment, sync::lock};
+use leasehold_core::Moment;
 use std::{
     io,
     net::{Ipv4Addr, SocketAddr},

@@ -1,8 +1,9 @@
 //! A driver that counts the swaps of leases.
 
+use crate::link::Limits;
 use leasehold_core::{
     Capabilities, Finding,
-    driver::{Collection, Driver, DriverError, Found, Key, Listed, Selection, Swap, Swapped, link::Limits},
+    driver::{Collection, Driver, DriverError, Found, Key, Listed, Selection, Swap, Swapped},
 };
 use std::sync::{
     Arc,

@@ -3,7 +3,7 @@
 use crate::revision::condition;
 use leasehold_core::{
     driver::{Document, Key, ListedDocuments},
-    sync::lock,
+    internal::sync::lock,
 };
 use object_store::ObjectMeta;
 use std::{collections::HashMap, sync::Mutex};

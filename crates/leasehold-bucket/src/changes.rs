@@ -3,7 +3,7 @@
 use crate::{bucket::Bucket, watch_set::WatchSet};
 use leasehold_core::{
     driver::{Change, Changes, DriverError, Topic},
-    sync::AbortOnDrop,
+    internal::sync::AbortOnDrop,
 };
 use std::{sync::Arc, time::Duration};
 use tokio::{

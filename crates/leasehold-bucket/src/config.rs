@@ -3,7 +3,7 @@
 mod address;
 
 use crate::paths::Paths;
-use leasehold_core::{StoreErrorKind, driver::address::refuse, driver::link::Limits};
+use leasehold_core::{StoreErrorKind, driver::address::refuse, internal::link::Limits};
 use object_store::path::Path;
 use std::time::Duration;
 

@@ -21,9 +21,9 @@ use leasehold_core::{
     AttemptId, Capabilities, Durability, Finding, Reach, StoreErrorKind,
     driver::{
         Collection, Connect, Content, Document, Documents, DriverError, Key, ListedDocuments, Pages,
-        Revision, Selection, link::Limits, pages_by_keys,
+        Revision, Selection, pages_by_keys,
     },
-    message::MAX_MESSAGE_AGE,
+    internal::{link::Limits, message::MAX_MESSAGE_AGE},
 };
 use object_store::{BackoffConfig, ObjectStore, PutMode, RetryConfig, aws::S3ConditionalPut};
 use std::{fmt, sync::Arc, time::Duration};

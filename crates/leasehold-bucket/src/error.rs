@@ -4,7 +4,7 @@ use http::{Response, StatusCode};
 use leasehold_core::{
     StoreErrorKind,
     driver::{DriverError, root_cause},
-    error::chain,
+    internal::error::chain,
 };
 use leasehold_net::{is_refusal, unreachable, untrusted};
 use object_store::{

@@ -134,6 +134,6 @@ pub type BucketStore = DriverStore<ObservedDriver<BucketDocuments>>;
 /// `leasehold` need not compile it.
 #[doc(hidden)]
 #[inline(never)]
-pub fn open_shared(address: &str) -> leasehold_core::driver_store::Opening<'_> {
+pub fn open_shared(address: &str) -> leasehold_core::internal::driver_store::Opening<'_> {
     BucketStore::open_shared(address)
 }

@@ -15,7 +15,7 @@ use futures_util::{
 };
 use leasehold_core::{
     driver::{Collection, Document, DriverError, Key, ListedDocuments, Selection},
-    message::MAX_MESSAGE_AGE,
+    internal::message::MAX_MESSAGE_AGE,
 };
 use object_store::ObjectMeta;
 use std::{collections::HashSet, time::Duration};

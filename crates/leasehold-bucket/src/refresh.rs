@@ -5,7 +5,7 @@
 
 use crate::wire::Wire;
 use futures_util::future::BoxFuture;
-use leasehold_core::sync::lock;
+use leasehold_core::internal::sync::lock;
 use leasehold_net::Credentials;
 use object_store::{
     CredentialProvider, Error, Result,

@@ -15,10 +15,7 @@ use hyper_util::{
     },
     rt::TokioExecutor,
 };
-use leasehold_core::{
-    BootClock, Clock,
-    driver::{ServerClock, link::Limits},
-};
+use leasehold_core::{BootClock, Clock, driver::ServerClock, internal::link::Limits};
 use leasehold_net::{Connector, Dialer, Pool, Reply, TlsClient};
 use object_store::{
     ClientOptions,

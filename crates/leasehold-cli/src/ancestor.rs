@@ -8,9 +8,10 @@
 //! deadlock in the same way, so they are tracked too.
 
 use crate::{child::Order, config, exit::Exit, say, session::Session};
-use leasehold::{
-    Fence, LeaseName,
-    store::{Claim, ResourceName, Verb, name::masked_address, semaphore},
+use leasehold::{Fence, LeaseName};
+use leasehold_core::{
+    Claim, ResourceName, Verb,
+    internal::{name::masked_address, semaphore},
 };
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use sha2::{Digest, Sha256};

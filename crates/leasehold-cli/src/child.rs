@@ -44,7 +44,7 @@ pub use status::ChildStatus;
 use crate::signals::{self, Signals};
 use family::Family;
 use guard::GuardHandle;
-use leasehold::store::{BootClock, Clock, Moment};
+use leasehold_core::{BootClock, Clock, Moment};
 use mark::Mark;
 use output::Relay;
 use reaper::ProcessState;

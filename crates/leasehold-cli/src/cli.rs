@@ -44,10 +44,8 @@ use clap::{
     error::{ContextKind, ContextValue, ErrorKind},
     parser::ValueSource,
 };
-use leasehold::{
-    ReplicaId,
-    store::name::{has_password, masked_address},
-};
+use leasehold::ReplicaId;
+use leasehold_core::internal::name::{has_password, masked_address};
 use std::{error::Error, ffi::OsString, path::PathBuf};
 
 /// Run a command on one of several hosts at a time, under a lease.

@@ -4,7 +4,8 @@
 //! releases. That is worth a few seconds, because other replicas would otherwise wait for up to a ttl. It is
 //! cut short if the store does not answer at all.
 
-use leasehold::{LeaseName, Node, SharedStore, store::Retry};
+use leasehold::{LeaseName, Node, SharedStore};
+use leasehold_core::Retry;
 use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout_at};
 
@@ -50,10 +51,8 @@ async fn wait_for_silence(store: &SharedStore, name: &LeaseName, limit: Duration
 #[cfg(test)]
 mod tests {
     use super::*;
-    use leasehold::{
-        MemoryStore,
-        store::{StoreErrorKind, Verb},
-    };
+    use leasehold::MemoryStore;
+    use leasehold_core::{StoreErrorKind, Verb};
     use leasehold_testkit::faults::{Fault, FaultyStore};
     use std::sync::Arc;
 

@@ -1,9 +1,7 @@
 //! The default replica id, and the handling of store addresses.
 
-use leasehold::{
-    ReplicaId,
-    store::driver::address::{check_literal, decode},
-};
+use leasehold::ReplicaId;
+use leasehold_core::driver::address::{check_literal, decode};
 use std::{
     env,
     ffi::OsString,

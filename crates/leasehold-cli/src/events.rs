@@ -14,7 +14,8 @@ use crate::{
     log::Level,
 };
 use jiff::Timestamp;
-use leasehold::{Fence, LeaseName, ReplicaId, Term, observe::Happening, store::sync::lock};
+use leasehold::{Fence, LeaseName, ReplicaId, Term, observe::Happening};
+use leasehold_core::internal::sync::lock;
 use rustix::io::Errno;
 use serde::Serialize;
 use std::{

@@ -45,7 +45,7 @@ pub mod title;
 mod verbs;
 
 use exit::Exit;
-use leasehold::store::name::masked_address;
+use leasehold_core::internal::name::masked_address;
 use std::{io::IsTerminal, process::ExitCode};
 
 /// Runs the program.
@@ -170,7 +170,7 @@ fn run_program() -> Exit {
     if let Some(store) = &mut parsed.cli.common.store {
         // Normalized once, also for the command's environment. An invalid address is refused when it is
         // opened.
-        if let Ok(normalized) = leasehold::store::driver::address::normalize(store) {
+        if let Ok(normalized) = leasehold_core::driver::address::normalize(store) {
             *store = normalized;
         }
     }

@@ -1,7 +1,7 @@
 //! The log: what `tracing` reports, on standard error.
 
 use crate::{background_writer, escape};
-use leasehold::store::Finding;
+use leasehold_core::Finding;
 use leasehold_otel::Telemetry;
 use std::{
     fmt::Display,

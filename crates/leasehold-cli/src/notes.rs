@@ -5,10 +5,8 @@
 //! background.
 
 use crate::child::Keeper;
-use leasehold::{
-    Term,
-    store::{NoteTooLarge, note::MAX_NOTE_BYTES},
-};
+use leasehold::Term;
+use leasehold_core::{NoteTooLarge, internal::note::MAX_NOTE_BYTES};
 use std::{
     fs::{self, File, Permissions},
     io::{self, Read, Write},

@@ -7,7 +7,8 @@ use crate::{
     exit::Exit,
     say,
 };
-use leasehold::{NodeBuilder, Term, store::TraceContext};
+use leasehold::{NodeBuilder, Term};
+use leasehold_core::TraceContext;
 use leasehold_otel::{
     LEADER_CHANGE, Setup, Telemetry, context_of,
     opentelemetry::{

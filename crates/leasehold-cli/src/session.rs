@@ -7,15 +7,11 @@ mod retries;
 use crate::{
     cli::Common, closing, config, events::Events, exit::Exit, observed::Observed, say, signals::Signals,
 };
-use leasehold::{
-    Node, ReplicaId, SharedStore, StartError, Stopped, StoreHandle,
-    observe::Measurement,
-    store::{
-        MemoryStore, Reach, StoreError, StoreErrorKind, Verb,
-        driver::address::{Parameters, normalize},
-        name::masked_address,
-        sync::lock,
-    },
+use leasehold::{Node, ReplicaId, SharedStore, StartError, Stopped, StoreHandle, observe::Measurement};
+use leasehold_core::{
+    MemoryStore, Reach, StoreError, StoreErrorKind, Verb,
+    driver::address::{Parameters, normalize},
+    internal::{name::masked_address, sync::lock},
 };
 use retries::{Retries, StoreKind};
 use rustix::fs::{Access, access};

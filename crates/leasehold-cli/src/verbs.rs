@@ -41,7 +41,7 @@ use crate::{
     signals::Signals,
     supervise::Passing,
 };
-use leasehold::store::Timing;
+use leasehold_core::Timing;
 use std::ffi::OsString;
 
 /// Runs the subcommand.

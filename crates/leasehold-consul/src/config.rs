@@ -6,7 +6,7 @@ mod environment;
 use leasehold_core::{
     StoreErrorKind,
     driver::address::{Host, Secret},
-    driver::link::Limits,
+    internal::link::Limits,
 };
 use leasehold_net::TlsClient;
 use std::{fmt, sync::Arc};

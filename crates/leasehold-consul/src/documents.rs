@@ -18,8 +18,9 @@ use leasehold_core::{
     Capabilities, Durability, Finding, Reach, StoreErrorKind,
     driver::{
         Collection, Connect, Content, Document, Documents, DriverError, Key, ListedDocuments, Pages,
-        Revision, Selection, link::Limits,
+        Revision, Selection,
     },
+    internal::link::Limits,
 };
 use percent_encoding::utf8_percent_encode;
 use std::{fmt, sync::Arc, time::Duration};

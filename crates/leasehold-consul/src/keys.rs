@@ -9,7 +9,10 @@
 //! In names, everything except ASCII letters, digits, `-`, `_`, and dots after the first character is
 //! percent-encoded, because `/`, `.` and `..` have a meaning in the path of a request.
 
-use leasehold_core::driver::{Collection, Key, Selection, Topic, path};
+use leasehold_core::{
+    driver::{Collection, Key, Selection, Topic},
+    internal::path,
+};
 use std::sync::Arc;
 
 /// Builds and parses the paths below one prefix.

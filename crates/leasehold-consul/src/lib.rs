@@ -110,6 +110,6 @@ pub type ConsulStore = leasehold_core::DriverStore<leasehold_core::driver::Obser
 /// `leasehold` need not compile it.
 #[doc(hidden)]
 #[inline(never)]
-pub fn open_shared(address: &str) -> leasehold_core::driver_store::Opening<'_> {
+pub fn open_shared(address: &str) -> leasehold_core::internal::driver_store::Opening<'_> {
     ConsulStore::open_shared(address)
 }

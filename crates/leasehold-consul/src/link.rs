@@ -18,11 +18,8 @@ use hyper_util::{
 };
 use leasehold_core::{
     BootClock, Clock, StoreErrorKind,
-    driver::{
-        ServerClock,
-        address::Host,
-        link::{Limits, is_renewal},
-    },
+    driver::{ServerClock, address::Host},
+    internal::link::{Limits, is_renewal},
 };
 use leasehold_net::{Dialer, Pool, Reply};
 use std::{

@@ -2,13 +2,13 @@
 //! outcomes and errors.
 
 pub mod bounds;
-pub mod capabilities;
+pub(crate) mod capabilities;
 pub mod error;
-pub mod gate;
+pub(crate) mod gate;
 pub mod listing;
 pub mod message;
-pub mod outcome;
-pub mod record;
+pub(crate) mod outcome;
+pub(crate) mod record;
 pub mod roster;
 pub mod store;
-pub mod watch;
+pub(crate) mod watch;

@@ -44,15 +44,12 @@ mod doubt;
 mod entry;
 mod error;
 mod findings;
-#[doc(hidden)]
-pub mod head;
-mod layout;
-#[doc(hidden)]
-pub mod link;
+pub(crate) mod head;
+pub(crate) mod layout;
+pub(crate) mod link;
 mod observed;
-mod pages;
-#[doc(hidden)]
-pub mod path;
+pub(crate) mod pages;
+pub(crate) mod path;
 mod server_clock;
 mod subscription;
 mod swap;
@@ -62,11 +59,9 @@ pub use doubt::{or_doubt, renewal_patience};
 pub(crate) use entry::OWN_GROUP;
 pub use entry::{Collection, Entry, Key, Liveness, Selection, SessionId, Version};
 pub use error::{DriverError, root_cause};
-#[doc(hidden)]
-pub use layout::check_layout;
 pub use observed::{ObservedDriver, ObservedSubscription};
 pub(crate) use pages::paced;
-pub use pages::{PAGE, Pages, page_size, pages_by_cursor, pages_by_keys};
+pub use pages::{PAGE, Pages, pages_by_cursor, pages_by_keys};
 pub use server_clock::ServerClock;
 pub use subscription::{Event, Subscription, Topic};
 pub use swap::{Attachment, Condition, Swap, Swapped, Write};

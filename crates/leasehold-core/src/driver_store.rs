@@ -82,7 +82,6 @@ pub struct DriverStore<D: Driver> {
 }
 
 /// The future of [`DriverStore::open_shared`].
-#[doc(hidden)]
 pub type Opening<'a> = BoxFuture<'a, Result<SharedStore, StoreError>>;
 
 /// The store without the type of its driver. It is not generic, so only this crate compiles it.

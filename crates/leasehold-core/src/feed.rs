@@ -1,15 +1,10 @@
 //! What a consumer of `leasehold::feed` reads: a [`Source`] and its [`Record`]s.
 
-#[doc(hidden)]
-pub mod destination;
-#[doc(hidden)]
-pub mod offsets;
-#[doc(hidden)]
-pub mod relay;
-#[doc(hidden)]
-pub mod topic;
+pub(crate) mod destination;
+pub(crate) mod offsets;
+pub(crate) mod relay;
+pub(crate) mod topic;
 
-#[doc(inline)]
 pub use destination::Destination;
 
 use crate::TraceContext;

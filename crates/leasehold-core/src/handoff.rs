@@ -18,8 +18,4 @@
 //! Messages only speed things up: the record in the store decides who holds the lease. A lost, late,
 //! duplicate or forged message costs time, but never safety.
 
-// Our other crates reach the state machines and their messages here.
-#[doc(hidden)]
-#[doc(no_inline)]
-pub use crate::machines::handoff::*;
 pub use crate::machines::handoff::{Ending, HandoffId, Kept, Preference, Refusal, Step, To, Vacated};

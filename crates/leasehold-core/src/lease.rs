@@ -18,7 +18,6 @@ mod semaphore;
 mod sharing;
 mod text;
 
-#[doc(hidden)]
 pub use change::Raised;
 pub use change::{Decision, Next};
 pub(crate) use forgetting::Idleness;

@@ -20,57 +20,45 @@
 
 mod contract;
 pub mod driver;
-#[doc(hidden)]
-pub mod driver_store;
+mod driver_store;
 pub mod feed;
 pub mod fenced;
-#[doc(hidden)]
-pub mod forget;
-#[doc(hidden)]
-pub mod format;
+mod forget;
+mod format;
 pub mod handoff;
 #[doc(hidden)]
-pub mod json;
-#[doc(hidden)]
-pub mod lease;
+pub mod internal;
+mod json;
+mod lease;
 mod machines;
 pub mod memory;
 mod model;
 mod notify_on_drop;
-#[doc(hidden)]
-pub mod refusals;
+mod refusals;
 pub mod resource;
 pub mod schedule;
-#[doc(hidden)]
-pub mod semaphore;
-#[doc(hidden)]
-pub mod sync;
+mod semaphore;
+mod sync;
 #[cfg(feature = "files")]
-#[doc(hidden)]
-pub mod text;
+mod text;
 mod time;
 
 pub use contract::{bounds, listing, store};
 pub use time::backoff;
 
-// The documentation shows the items of these modules at the root, and their limits in `bounds`.
-#[doc(hidden)]
-pub use {
+// The modules of this crate name these without their folders.
+use {
     contract::{capabilities, error, gate, message, outcome, record, roster, watch},
     machines::{grant, standing},
-    model::{claim, fence, name, name_set, note, predecessor, trace},
+    model::{claim, failure::WorkFailure, fence, name, name_set, note, predecessor, trace},
     time::{clock, stalls, timing},
 };
-
-#[doc(hidden)]
-pub use machines::{campaign, tenure, term_end};
 
 pub use capabilities::{Capabilities, Durability, Reach};
 pub use claim::{AcquireRequest, AttemptId, AttemptIdError, Claim};
 pub use clock::{
     BootClock, Clock, ManualClock, Moment, SystemWallClock, TestWallClock, TokioClock, WallClock,
 };
-#[doc(inline)]
 pub use driver_store::DriverStore;
 pub use error::{Retry, StoreError, StoreErrorKind, Verb, causes};
 pub use fence::{Fence, FenceRangeError};
@@ -80,8 +68,6 @@ pub use grant::{Grant, GrantWriter, Permit, PermitError};
 pub use machines::campaign::{Defeat, Obstacle};
 pub use memory::MemoryStore;
 pub use message::{Inbox, Message};
-#[doc(hidden)]
-pub use model::{failure::WorkFailure, nonce::draw_together};
 pub use name::{LeaseName, NameError, ReplicaId, ResourceName};
 pub use name_set::NameSet;
 pub use note::{EncodeError, Note, NoteFault, NoteTooLarge, UnreadableNote};

@@ -4,8 +4,8 @@
 //! its caller to carry out.
 
 pub mod campaign;
-pub mod grant;
+pub(crate) mod grant;
 pub(crate) mod handoff;
-pub mod standing;
+pub(crate) mod standing;
 pub mod tenure;
 pub mod term_end;

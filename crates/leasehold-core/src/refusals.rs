@@ -32,6 +32,7 @@ impl Listener {
         Self(id)
     }
 
+    /// Returns the id under which grants report to this listener.
     #[must_use]
     pub const fn id(&self) -> ListenerId {
         self.0

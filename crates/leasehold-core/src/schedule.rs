@@ -17,9 +17,9 @@
 
 mod change;
 mod committed;
-mod current_run;
+pub(crate) mod current_run;
 mod definition;
-mod deploys;
+pub(crate) mod deploys;
 mod details;
 mod ledger;
 mod lost;
@@ -31,11 +31,7 @@ mod timetable;
 
 pub use change::{Author, Begun, Claimed};
 pub use committed::Committed;
-#[doc(hidden)]
-pub use current_run::CurrentRun;
 pub use definition::{Definition, LANES, LATE, Missed, Overlap, Promise, QUEUED};
-#[doc(hidden)]
-pub use deploys::Deploy;
 pub use ledger::{Ledger, OpenRun, Outlook, Paused, SkippedRange};
 pub use outcome::{FailedAttempt, PastRun, Skipped, SlotOutcome, SlotReport};
 pub use slot::{Slot, SlotError};

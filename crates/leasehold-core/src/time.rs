@@ -1,6 +1,6 @@
 //! Clocks, lease timing, retry back-off, and statistics on runtime stalls.
 
 pub mod backoff;
-pub mod clock;
-pub mod stalls;
+pub(crate) mod clock;
+pub(crate) mod stalls;
 pub mod timing;

@@ -36,13 +36,9 @@ use bytes::Bytes;
 use columns::Columns;
 use futures_util::future::BoxFuture;
 use history::{Head, NewEntry};
-use leasehold::{
-    shards::Layout,
-    store::{
-        AttemptId, WallClock,
-        backoff::Backoff,
-        driver::{address::normalize, link::backoff},
-    },
+use leasehold::shards::Layout;
+use leasehold_core::{
+    AttemptId, WallClock, backoff::Backoff, driver::address::normalize, internal::link::backoff,
 };
 use messages::{Backlog, Found, Mail, MessageSearch, PageRead, Rows, TaskSearch};
 use retention::{Corrected, ExpiryStep};
@@ -107,7 +103,7 @@ pub(crate) async fn open(url: &str, install: Install) -> Result<Arc<dyn Database
     match scheme {
         #[cfg(feature = "sqlite")]
         "memory" => {
-            let now = leasehold::store::SystemWallClock.time();
+            let now = leasehold_core::SystemWallClock.time();
             Ok(Arc::new(sqlite::Sqlite::in_memory(now).await?))
         }
         #[cfg(feature = "sqlite")]

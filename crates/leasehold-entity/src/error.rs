@@ -1,10 +1,7 @@
 //! The errors of this crate. Calls fail with a [`CallError`](leasehold_service::CallError) instead.
 
-use leasehold::{
-    Lost,
-    shards::ShardsError,
-    store::{Stale, causes},
-};
+use leasehold::{Lost, shards::ShardsError};
+use leasehold_core::{Stale, causes};
 use leasehold_service::{NetworkError, Reason};
 use std::{error::Error, fmt::Display};
 
@@ -41,7 +38,7 @@ pub enum StorageError {
     Unclaimed(String),
 }
 
-leasehold::store::debug_as_message!(StorageError);
+leasehold_core::debug_as_message!(StorageError);
 
 impl StorageError {
     /// Returns `true` if the outcome of a save is unknown: the value may have been stored despite this error.
@@ -68,7 +65,7 @@ pub enum ServeError {
     Network(#[from] NetworkError),
 }
 
-leasehold::store::debug_as_message!(ServeError);
+leasehold_core::debug_as_message!(ServeError);
 
 impl From<ShardsError> for ServeError {
     fn from(error: ShardsError) -> Self {

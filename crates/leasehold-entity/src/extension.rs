@@ -16,7 +16,8 @@ use crate::{
         retention::{Corrected, ExpiryStep},
     },
 };
-use leasehold::{shards::Layout, store::WallClock};
+use leasehold::shards::Layout;
+use leasehold_core::WallClock;
 use std::{sync::Arc, time::Duration};
 use tokio::time::sleep;
 

@@ -109,7 +109,7 @@ pub mod prelude {
     pub use leasehold_service::prelude::*;
 }
 
-use leasehold::store::sync::lock;
+use leasehold_core::internal::sync::lock;
 use leasehold_service::extension::check_name;
 
 /// The target of all spans and log messages.

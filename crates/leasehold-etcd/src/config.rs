@@ -7,10 +7,8 @@ mod members;
 use hyper_util::client::legacy::connect::HttpConnector;
 use leasehold_core::{
     StoreErrorKind,
-    driver::{
-        address::{Host, Secret, refuse},
-        link::Limits,
-    },
+    driver::address::{Host, Secret, refuse},
+    internal::link::Limits,
 };
 use leasehold_net::{Connector, Dialer, TlsClient};
 use std::{fmt, sync::Arc, time::Duration};

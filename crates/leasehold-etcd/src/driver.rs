@@ -30,9 +30,11 @@ use leasehold_core::{
     BootClock, Capabilities, Clock, Durability, Finding, Reach, StoreErrorKind,
     driver::{
         Attachment, Collection, Condition, Connect, Driver, DriverError, Entry, Found, Key, Listed, Liveness,
-        Pages, Selection, Swap, Swapped, Version, Write,
+        Pages, Selection, Swap, Swapped, Version, Write, pages_by_cursor, renewal_patience,
+    },
+    internal::{
         link::{Limits, is_renewal},
-        page_size, pages_by_cursor, renewal_patience,
+        page_size,
     },
 };
 use std::{
@@ -689,7 +691,7 @@ impl Connect for EtcdDriver {
             capabilities,
             may_batch_reads: Arc::default(),
         };
-        let (_, driver) = Box::pin(try_join(access, leasehold_core::driver::check_layout(driver))).await?;
+        let (_, driver) = Box::pin(try_join(access, leasehold_core::internal::check_layout(driver))).await?;
         diagnose::warn(link, config, driver.may_batch_reads.clone());
         Ok(driver)
     }

@@ -4,7 +4,7 @@
 //! have expired by its own timers, although its successor has kept them alive. So a keep-alive counts only if
 //! the cluster had one leader from before the grant until after that keep-alive.
 
-use leasehold_core::sync::lock;
+use leasehold_core::internal::sync::lock;
 use std::sync::Mutex;
 
 /// A period in which all answers had the same raft term.

@@ -3,7 +3,7 @@
 use leasehold_core::{
     StoreErrorKind,
     driver::{DriverError, root_cause},
-    error::chain,
+    internal::error::chain,
 };
 use leasehold_net::{unreachable, untrusted};
 use std::{error::Error, fmt, time::Duration};

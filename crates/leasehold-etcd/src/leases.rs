@@ -17,8 +17,8 @@ use crate::{
 };
 use leasehold_core::{
     BootClock, Clock, Moment,
-    driver::{Collection, Condition, Key, Liveness, Swap, Write, link::is_renewal, renewal_patience},
-    sync::lock,
+    driver::{Collection, Condition, Key, Liveness, Swap, Write, renewal_patience},
+    internal::{link::is_renewal, sync::lock},
 };
 use std::{
     collections::HashMap,

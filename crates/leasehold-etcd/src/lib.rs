@@ -112,6 +112,6 @@ pub type EtcdStore = leasehold_core::DriverStore<EtcdDriver>;
 /// that one.
 #[doc(hidden)]
 #[inline(never)]
-pub fn open_shared(address: &str) -> leasehold_core::driver_store::Opening<'_> {
+pub fn open_shared(address: &str) -> leasehold_core::internal::driver_store::Opening<'_> {
     EtcdStore::open_shared(address)
 }

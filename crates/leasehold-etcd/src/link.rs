@@ -18,11 +18,11 @@ use crate::{
 use futures_util::{Stream, stream};
 use leasehold_core::{
     StoreErrorKind,
-    driver::{
+    driver::or_doubt,
+    internal::{
         link::{Limits, backoff, either_ok, first_ok, is_renewal},
-        or_doubt,
+        sync::spawn,
     },
-    sync::spawn,
 };
 use leasehold_net::{Credentials, Dialer, LOGIN};
 use std::{

@@ -6,7 +6,7 @@
 //! renewal skips the keep-alive. Such an etcd lease is never kept alive, so several entries can use it.
 
 use crate::leases::{Grant, Leases};
-use leasehold_core::{BootClock, Clock, Moment, driver::renewal_patience, sync::spawn};
+use leasehold_core::{BootClock, Clock, Moment, driver::renewal_patience, internal::sync::spawn};
 use std::{collections::HashMap, sync::Arc, time::Duration};
 use tokio::sync::watch;
 

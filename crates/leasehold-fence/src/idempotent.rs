@@ -68,7 +68,7 @@ mod storage;
 pub use key::Key;
 pub use storage::Storage;
 
-use leasehold_core::{Fence, FencedError, Mark, Writer, format};
+use leasehold_core::{Fence, FencedError, Mark, Writer, internal::format};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use serde_json::{Map, Value};
 

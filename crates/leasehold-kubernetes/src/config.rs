@@ -5,7 +5,7 @@ mod address;
 
 pub(crate) use access::load_client_config;
 
-use leasehold_core::{StoreErrorKind, driver::link::Limits};
+use leasehold_core::{StoreErrorKind, internal::link::Limits};
 use std::{fmt, path::PathBuf};
 
 /// The settings of a store, read from its [address](crate#addresses).

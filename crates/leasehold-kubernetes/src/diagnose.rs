@@ -10,7 +10,7 @@ use k8s_openapi::api::{
     coordination::v1::Lease,
 };
 use kube::{Api, Error, api::PostParams};
-use leasehold_core::{Finding, Severity, StoreErrorKind, driver::DriverError, sync::spawn};
+use leasehold_core::{Finding, Severity, StoreErrorKind, driver::DriverError, internal::sync::spawn};
 use std::{cmp::Reverse, sync::Arc};
 use tokio::time::timeout;
 

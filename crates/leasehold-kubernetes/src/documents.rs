@@ -22,8 +22,9 @@ use leasehold_core::{
     Capabilities, Durability, Finding, Reach, StoreErrorKind,
     driver::{
         Collection, Connect, Content, Document, Documents, DriverError, Key, ListedDocuments, Pages,
-        Revision, Selection, link::Limits, page_size, pages_by_cursor,
+        Revision, Selection, pages_by_cursor,
     },
+    internal::{link::Limits, page_size},
 };
 use std::{
     fmt,

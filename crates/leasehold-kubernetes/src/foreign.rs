@@ -9,8 +9,10 @@ use k8s_openapi::api::coordination::v1::{Lease as Object, LeaseSpec};
 use leasehold_core::{
     AcquireRequest, AttemptId, Fence, LeaseName, ReplicaId, TraceContext,
     driver::{Content, Document, Liveness},
-    lease::{Decision, Lease},
-    name::MAX_NAME_BYTES,
+    internal::{
+        lease::{Decision, Lease},
+        name::MAX_NAME_BYTES,
+    },
 };
 use std::time::Duration;
 

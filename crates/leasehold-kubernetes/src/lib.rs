@@ -90,6 +90,6 @@ pub type KubernetesStore =
 /// here rather than in the `leasehold` crate.
 #[doc(hidden)]
 #[inline(never)]
-pub fn open_shared(address: &str) -> leasehold_core::driver_store::Opening<'_> {
+pub fn open_shared(address: &str) -> leasehold_core::internal::driver_store::Opening<'_> {
     KubernetesStore::open_shared(address)
 }

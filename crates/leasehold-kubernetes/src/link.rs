@@ -9,9 +9,9 @@ use crate::{
 use http::StatusCode;
 use k8s_openapi::api::coordination::v1::Lease;
 use kube::{Api, Client, Error, api::PostParams};
-use leasehold_core::driver::{
-    ServerClock,
-    link::{Limits, is_renewal},
+use leasehold_core::{
+    driver::ServerClock,
+    internal::link::{Limits, is_renewal},
 };
 use leasehold_net::{Credentials, Dialer, Pool, Reply};
 use std::{

@@ -11,7 +11,7 @@ use k8s_openapi::api::coordination::v1::{Lease, LeaseSpec};
 use leasehold_core::{
     LeaseName,
     driver::{Collection, Content, Document, Key, Revision},
-    lease,
+    internal::lease,
 };
 use std::collections::BTreeMap;
 

@@ -7,7 +7,7 @@ use k8s_openapi::{
 };
 use leasehold_core::{
     driver::Content,
-    lease::{Lease, Owner},
+    internal::lease::{Lease, Owner},
 };
 use std::time::Duration;
 

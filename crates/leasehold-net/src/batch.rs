@@ -10,8 +10,8 @@
 
 use leasehold_core::{
     StoreErrorKind,
-    driver::{DriverError, link::is_renewal},
-    sync::lock,
+    driver::DriverError,
+    internal::{link::is_renewal, sync::lock},
 };
 use std::{
     sync::{

@@ -17,7 +17,11 @@
 //! input only when the store is opened.
 
 use futures_util::{FutureExt, future::Shared};
-use leasehold_core::{BoxFuture, backoff::Backoff, driver::link::backoff, sync::lock};
+use leasehold_core::{
+    BoxFuture,
+    backoff::Backoff,
+    internal::{link::backoff, sync::lock},
+};
 use std::{
     fmt,
     sync::{Arc, Mutex},

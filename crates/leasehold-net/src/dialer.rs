@@ -7,7 +7,7 @@
 //! The rule does not cover the nodes of a Redis Cluster, or servers behind an HTTP proxy, which other code dials.
 
 use crate::lookup::{lookup, try_last};
-use leasehold_core::{driver::link::first_ok, sync::lock};
+use leasehold_core::internal::{link::first_ok, sync::lock};
 use std::{
     collections::BTreeMap,
     io, mem,

@@ -14,8 +14,10 @@
 
 use leasehold_core::{
     BootClock, Clock, Moment,
-    driver::link::{AwaitedLookup, SLOW_THRESHOLD},
-    sync::lock,
+    internal::{
+        link::{AwaitedLookup, SLOW_THRESHOLD},
+        sync::lock,
+    },
 };
 use std::{
     collections::BTreeMap,

@@ -7,8 +7,8 @@
 //! out whether the write was made. ZooKeeper's `THROTTLEDOP` is treated like 429, and etcd's "too many
 //! requests" is repeated up to five times.
 
-use leasehold_core::{
-    driver::link::{Limits, backoff},
+use leasehold_core::internal::{
+    link::{Limits, backoff},
     sync::lock,
 };
 use std::{

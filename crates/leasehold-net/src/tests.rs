@@ -2,7 +2,7 @@
 
 use super::*;
 use futures_util::future::join_all;
-use leasehold_core::driver::link::{Limits, as_renewal};
+use leasehold_core::internal::link::{Limits, as_renewal};
 use std::{cell::Cell, time::Duration};
 use tokio::time::{Instant, sleep, timeout};
 

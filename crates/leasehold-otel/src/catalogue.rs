@@ -21,7 +21,7 @@ use crate::{
     shared_holds::SharedHolds,
     topics::TopicGauges,
 };
-use leasehold::store::Clock;
+use leasehold_core::Clock;
 use listeners::Listeners;
 use opentelemetry::{
     KeyValue,

@@ -9,9 +9,9 @@
 
 use crate::{Protocol, SetupError};
 use axum::http::Uri;
-use leasehold::store::{
+use leasehold_core::{
     driver::address::{Tls, decode},
-    name::masked,
+    internal::name::masked,
 };
 use opentelemetry_sdk::trace::Sampler;
 use std::{

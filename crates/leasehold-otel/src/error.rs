@@ -47,14 +47,14 @@ pub enum SetupError {
     Thread(#[source] io::Error),
 }
 
-leasehold::store::debug_as_message!(SetupError);
+leasehold_core::debug_as_message!(SetupError);
 
 /// [`Telemetry::install`](crate::Telemetry::install) found another subscriber, and changed nothing.
 #[derive(thiserror::Error)]
 #[error("this process already has a `tracing` subscriber; add `telemetry.layer()` to it instead")]
 pub struct InstallError;
 
-leasehold::store::debug_as_message!(InstallError);
+leasehold_core::debug_as_message!(InstallError);
 
 /// Buffered telemetry could not be flushed to the collector. Leases are not affected.
 #[derive(Clone, PartialEq, Eq, thiserror::Error)]
@@ -78,4 +78,4 @@ pub enum Undelivered {
     },
 }
 
-leasehold::store::debug_as_message!(Undelivered);
+leasehold_core::debug_as_message!(Undelivered);

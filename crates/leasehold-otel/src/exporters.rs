@@ -13,7 +13,7 @@ use crate::{
     environment::{Route, Signal, percent_decode},
 };
 use axum::http::{HeaderName, HeaderValue};
-use leasehold::store::driver::address::Tls;
+use leasehold_core::driver::address::Tls;
 use leasehold_net::TlsClient;
 use opentelemetry_otlp::{
     ExporterBuildError, MetricExporter, SpanExporter, WithExportConfig, WithHttpConfig, WithTonicConfig,

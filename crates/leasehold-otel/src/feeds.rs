@@ -5,10 +5,8 @@
 //! A process may read thousands of partitions. So only one that is stalled or late has a series of its own, with
 //! the label `source`. The others share a series, which has their maximum. No limit can thus hide a stall.
 
-use leasehold::{
-    LeaseName, ReplicaId,
-    store::{Clock, Moment, sync::lock},
-};
+use leasehold::{LeaseName, ReplicaId};
+use leasehold_core::{Clock, Moment, internal::sync::lock};
 use opentelemetry::{
     KeyValue,
     metrics::{AsyncInstrument, Meter},

@@ -1,7 +1,7 @@
 //! The final flush: sends the last telemetry, within a time limit and on separate threads.
 
 use crate::{error::Undelivered, exporters::Delivery};
-use leasehold::store::{BootClock, Clock};
+use leasehold_core::{BootClock, Clock};
 use opentelemetry_sdk::{
     error::{OTelSdkError, OTelSdkResult},
     metrics::SdkMeterProvider,

@@ -2,7 +2,7 @@
 //! stale fencing token.
 
 use crate::meter::Meter;
-use leasehold::store::Stale;
+use leasehold_core::Stale;
 use opentelemetry_sdk::trace::SdkTracer;
 use std::{any::type_name, fmt, sync::Arc};
 use tracing::{

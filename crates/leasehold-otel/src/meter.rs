@@ -20,8 +20,8 @@ use leasehold::{
     handoff::Step,
     observe::{Event, Happening, Measurement},
     schedule::{Slot, SlotOutcome},
-    store::Clock,
 };
+use leasehold_core::Clock;
 use opentelemetry::{KeyValue, metrics};
 use std::{sync::Arc, time::Duration};
 

@@ -4,11 +4,8 @@
 //! period of leadership, identified by its fencing token (`fence`). A *position* is a snapshot of whether one
 //! replica leads one lease.
 
-use leasehold::{
-    LeaseName, ReplicaId,
-    extension::Vitals,
-    store::{Clock, Moment, sync::lock},
-};
+use leasehold::{LeaseName, ReplicaId, extension::Vitals};
+use leasehold_core::{Clock, Moment, internal::sync::lock};
 use opentelemetry::KeyValue;
 use std::{
     collections::HashMap,
@@ -232,7 +229,7 @@ impl Positions {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use leasehold::store::ManualClock;
+    use leasehold_core::ManualClock;
 
     #[test]
     fn leave_removes_candidate_only_after_its_term_ends() {

@@ -2,7 +2,8 @@
 //! variables.
 
 use axum::http::HeaderMap;
-use leasehold::{observe::Propagator, store::TraceContext};
+use leasehold::observe::Propagator;
+use leasehold_core::TraceContext;
 use opentelemetry::{
     Context, SpanId, TraceFlags, TraceId, global,
     trace::{SpanContext, TraceContextExt, TraceState},

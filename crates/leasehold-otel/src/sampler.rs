@@ -5,7 +5,7 @@ mod budgets;
 
 use batches::BatchQuota;
 use budgets::Budgets;
-use leasehold::store::{BootClock, Clock, sync::lock};
+use leasehold_core::{BootClock, Clock, internal::sync::lock};
 use opentelemetry::{
     Context, KeyValue, TraceId, Value,
     trace::{Link, SpanContext, SpanKind, TraceContextExt, TraceState},

@@ -1,6 +1,7 @@
 //! The last reported state of each schedule, from which its gauges are computed.
 
-use leasehold::{LeaseName, ReplicaId, store::sync::lock};
+use leasehold::{LeaseName, ReplicaId};
+use leasehold_core::internal::sync::lock;
 use opentelemetry::KeyValue;
 use std::{
     collections::HashMap,

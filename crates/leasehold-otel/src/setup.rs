@@ -6,10 +6,8 @@ use crate::{
     environment::{Environment, Route, Signal, Warnings},
     error::SetupError,
 };
-use leasehold::{
-    ReplicaId,
-    store::{BootClock, Clock},
-};
+use leasehold::ReplicaId;
+use leasehold_core::{BootClock, Clock};
 use opentelemetry::{
     KeyValue,
     metrics::{Meter, MeterProvider},

@@ -2,7 +2,8 @@
 //!
 //! A shared hold is one use of a lease in shared mode, like a read guard of a read-write lock.
 
-use leasehold::{LeaseName, store::sync::lock};
+use leasehold::LeaseName;
+use leasehold_core::internal::sync::lock;
 use opentelemetry::{KeyValue, metrics::AsyncInstrument};
 use std::{
     collections::HashMap,

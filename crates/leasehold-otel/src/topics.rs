@@ -1,6 +1,6 @@
 //! Gauges for topics and their relays. Each replica reports all of its databases, wherever their workers run.
 
-use leasehold::store::{Clock, Moment, sync::lock};
+use leasehold_core::{Clock, Moment, internal::sync::lock};
 use opentelemetry::{
     KeyValue,
     metrics::{AsyncInstrument, Meter},

@@ -1,6 +1,6 @@
 //! Formats PostgreSQL errors for use in messages.
 
-use leasehold_core::error::chain;
+use leasehold_core::internal::error::chain;
 
 /// Formats an error as what the server said: its message and SQLSTATE. Any other error is formatted as its
 /// chain of causes.

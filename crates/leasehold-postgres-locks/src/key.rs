@@ -163,7 +163,7 @@ impl From<(i32, i32)> for Key {
 impl fmt::Display for Key {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.name {
-            Some(name) => write!(f, "{} ({})", leasehold_core::name::masked(name), self.number()),
+            Some(name) => write!(f, "{} ({})", leasehold_core::internal::name::masked(name), self.number()),
             None => f.write_str(&self.number()),
         }
     }

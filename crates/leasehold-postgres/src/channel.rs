@@ -13,11 +13,11 @@
 
 use crate::config::Schema;
 use leasehold_core::{
-    driver::{
-        Collection, Entry, Event, Key, Liveness, Topic,
+    driver::{Collection, Entry, Event, Key, Liveness, Topic},
+    internal::{
+        format::checksum,
         head::{FIELD_LEN, WAKE_UP_PREFIX},
     },
-    format::checksum,
 };
 use std::{ops::Range, time::Duration};
 

@@ -12,7 +12,7 @@ mod tls;
 pub use schema::Schema;
 pub(crate) use tls::{Tls, Trust};
 
-use leasehold_core::{StoreErrorKind, driver::link::Limits};
+use leasehold_core::{StoreErrorKind, internal::link::Limits};
 use std::{fmt, net::SocketAddr, sync::Arc, time::Duration};
 use tokio_postgres::config::{Host, SslMode, SslNegotiation};
 use tokio_postgres_rustls::MakeRustlsConnect;

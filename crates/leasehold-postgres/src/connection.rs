@@ -15,9 +15,9 @@ use crate::{
     statements::{Effect, MAX_PREPARED, Statement},
 };
 use futures_util::FutureExt;
-use leasehold_core::driver::{
-    link::{Limits, is_renewal},
-    or_doubt,
+use leasehold_core::{
+    driver::or_doubt,
+    internal::link::{Limits, is_renewal},
 };
 use leasehold_postgres_locks::warns_of_no_standby;
 use std::{

@@ -24,10 +24,12 @@ use leasehold_core::{
     BootClock, Capabilities, Clock, DriverStore, Durability, Finding, Moment, Reach, StoreErrorKind,
     driver::{
         Collection, Condition, Connect, Driver, DriverError, Found, Key, Listed, Pages, Selection, Swap,
-        Swapped, Write,
+        Swapped, Write, pages_by_cursor,
+    },
+    internal::{
         head::{Cut, Head},
         link::Limits,
-        page_size, pages_by_cursor,
+        page_size,
     },
 };
 use std::{

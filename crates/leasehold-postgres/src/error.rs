@@ -2,7 +2,7 @@
 
 mod relayed;
 
-use leasehold_core::{StoreErrorKind, driver::DriverError, error::chain};
+use leasehold_core::{StoreErrorKind, driver::DriverError, internal::error::chain};
 use leasehold_net::{unreachable, untrusted};
 use relayed::PermanentError;
 use std::{error::Error, fmt::Write, time::Duration};

@@ -140,7 +140,7 @@ pub async fn connect(config: &Config) -> Result<(Client, Arc<str>), StoreError> 
         async move {
             let (client, connection) = Box::pin(settings.connect(tls)).await?;
             // The task ends when the client is dropped.
-            leasehold_core::sync::spawn(async move { drop(connection.await) });
+            leasehold_core::internal::sync::spawn(async move { drop(connection.await) });
             let row = client.simple_query(KIND).await?.into_iter().find_map(|message| match message {
                 SimpleQueryMessage::Row(row) => Some(row),
                 _ => None,

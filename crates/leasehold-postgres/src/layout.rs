@@ -13,7 +13,7 @@ use crate::{
     server::Server,
     statements::{Access, Effect, Statement, Statements, unless_hidden},
 };
-use leasehold_core::{StoreError, StoreErrorKind, Verb, driver::DriverError, format::not_migrated};
+use leasehold_core::{StoreError, StoreErrorKind, Verb, driver::DriverError, internal::format::not_migrated};
 use leasehold_fence::postgres::{Identifier, marks_sql, upgrade_sql};
 use leasehold_postgres_locks::work::FLUSH;
 use std::{cmp::Ordering, sync::Arc, time::Duration};

@@ -135,6 +135,6 @@ pub use subscription::PostgresSubscription;
 /// in this crate rather than in `leasehold`.
 #[doc(hidden)]
 #[inline(never)]
-pub fn open_shared(address: &str) -> leasehold_core::driver_store::Opening<'_> {
+pub fn open_shared(address: &str) -> leasehold_core::internal::driver_store::Opening<'_> {
     PostgresStore::open_shared(address)
 }

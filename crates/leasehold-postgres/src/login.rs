@@ -9,8 +9,8 @@ use crate::{
 };
 use leasehold_core::{
     AttemptId, StoreErrorKind,
-    driver::{DriverError, link::first_ok},
-    sync::lock,
+    driver::DriverError,
+    internal::{link::first_ok, sync::lock},
 };
 use leasehold_net::{lookup, unreachable};
 use std::{

@@ -43,11 +43,11 @@ use crate::{
 };
 use leasehold_core::{
     StoreErrorKind, Verb,
-    driver::{
-        DriverError,
+    driver::DriverError,
+    internal::{
         link::{either_ok, inherit_renewal, is_renewal},
+        sync::lock,
     },
-    sync::lock,
 };
 use leasehold_net::{Batch, Batcher, Caller};
 use slot::{BlockingGuard, ConnectResult, Slot};

@@ -10,8 +10,8 @@ use crate::{
 };
 use leasehold_core::{
     AttemptId, BootClock, Clock, Moment, StoreErrorKind,
-    driver::{DriverError, ServerClock, link::Limits},
-    timing::MAX_TTL,
+    driver::{DriverError, ServerClock},
+    internal::{link::Limits, timing::MAX_TTL},
 };
 use std::{
     sync::{

@@ -12,8 +12,11 @@
 use crate::{entry::random, pool::Pool, pooler::POOLER_NOTICE, server::Listener};
 use leasehold_core::{
     StoreErrorKind,
-    driver::{DriverError, link},
-    sync::{AbortOnDrop, lock},
+    driver::DriverError,
+    internal::{
+        link,
+        sync::{AbortOnDrop, lock},
+    },
 };
 use std::{
     pin::pin,

@@ -19,8 +19,9 @@ use leasehold_core::{
     BootClock, Clock, Moment, StoreErrorKind,
     driver::{
         Attachment, Collection, Condition, DriverError, Entry, Liveness, Swap, Swapped, Version, Write,
-        link::is_renewal, or_doubt, renewal_patience,
+        or_doubt, renewal_patience,
     },
+    internal::link::is_renewal,
 };
 use std::{pin::pin, sync::Arc, time::Duration};
 use tokio::{

@@ -58,13 +58,11 @@ use futures_util::future::{FutureExt, Shared as SharedFuture, join, join_all};
 use leasehold_core::{
     AttemptId, BootClock, BoxFuture, Clock, StoreErrorKind,
     backoff::{self, Retry, until},
-    driver::{
-        DriverError, ServerClock,
-        address::Host,
+    driver::{DriverError, ServerClock, address::Host, or_doubt},
+    internal::{
         link::{either_ok, first_ok, is_renewal},
-        or_doubt,
+        sync::lock,
     },
-    sync::lock,
 };
 use leasehold_net::{Batcher, Dialer};
 use redis::{ErrorKind, FromRedisValue, RedisError, Value, aio::PubSub};

@@ -7,7 +7,7 @@ mod redis_clients;
 use leasehold_core::{
     StoreErrorKind,
     driver::address::{Host, Login, Secret, Tls},
-    driver::link::Limits,
+    internal::link::Limits,
 };
 use std::{fmt, sync::Arc, time::Duration};
 

@@ -34,9 +34,9 @@ use leasehold_core::{
     BootClock, Capabilities, Clock, Durability, Finding, Moment, Reach, StoreErrorKind,
     driver::{
         Collection, Connect, Driver, DriverError, Found, Key, Listed, Liveness, Pages, Selection, Swap,
-        Swapped, Write, head::Head, link::Limits, pages_by_keys, renewal_patience,
+        Swapped, Write, pages_by_keys, renewal_patience,
     },
-    format,
+    internal::{format, head::Head, link::Limits},
 };
 use redis::{Cmd, FromRedisValue, RedisError, Value};
 use std::{

@@ -194,6 +194,6 @@ pub type RedisStore = leasehold_core::DriverStore<RedisDriver>;
 /// rather than in `leasehold`.
 #[doc(hidden)]
 #[inline(never)]
-pub fn open_shared(address: &str) -> leasehold_core::driver_store::Opening<'_> {
+pub fn open_shared(address: &str) -> leasehold_core::internal::driver_store::Opening<'_> {
     RedisStore::open_shared(address)
 }

@@ -25,7 +25,10 @@
 //! Changes of a lease, and messages, are published on a channel that is named like their key. In a database
 //! other than 0, these channels and `ended` have the suffix `:DATABASE`.
 
-use leasehold_core::driver::{Collection, Key, head::WAKE_UP_PREFIX};
+use leasehold_core::{
+    driver::{Collection, Key},
+    internal::head::WAKE_UP_PREFIX,
+};
 use percent_encoding::{AsciiSet, percent_decode_str, utf8_percent_encode};
 use std::sync::Arc;
 

@@ -33,7 +33,7 @@ use leasehold_core::{
     AttemptId, BootClock, Clock, Moment, StoreErrorKind,
     backoff::{Retry, until},
     driver::{DriverError, SessionId, address::Host},
-    sync::lock,
+    internal::sync::lock,
 };
 use redis::{RedisError, Value, aio::PubSub};
 use std::{

@@ -29,7 +29,7 @@ mod run;
 
 pub(crate) use run::Run;
 
-use leasehold_core::{BootClock, Clock, Durability, Moment, StoreErrorKind, sync::lock};
+use leasehold_core::{BootClock, Clock, Durability, Moment, StoreErrorKind, internal::sync::lock};
 use run::Start;
 use std::{sync::Mutex, time::Duration};
 

@@ -7,7 +7,7 @@
 use leasehold_core::{
     BootClock, Clock, Moment,
     driver::{Collection, Key, Version},
-    sync::lock,
+    internal::sync::lock,
 };
 use std::{
     collections::HashMap,

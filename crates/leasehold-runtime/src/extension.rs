@@ -26,7 +26,7 @@ pub use crate::{
     term::{Gate, Intercepted, StopRequest, StopTree, panic_text},
 };
 pub use entities::{Handler, HandlerActor, Input};
-pub use leasehold_core::json;
+pub use leasehold_core::internal::json;
 pub use plain::{Notices, Plain};
 
 use crate::{

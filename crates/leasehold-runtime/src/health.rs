@@ -29,8 +29,11 @@ use crate::{
 use futures_util::{StreamExt, stream::FuturesUnordered};
 use leasehold_core::{
     BoxFuture, LeaseName, ReplicaId, TraceContext,
-    driver::link::backoff,
-    handoff::{Ask, Ending, HandoffId, Kept, Otherwise, Step, To},
+    handoff::{Ending, HandoffId, Kept, Step, To},
+    internal::{
+        handoff::{Ask, Otherwise},
+        link::backoff,
+    },
 };
 use std::{
     fmt,

@@ -6,6 +6,8 @@
 #![cfg_attr(docsrs, feature(doc_cfg))]
 
 // The modules are layers, from the lowest to the highest. None imports a later one.
+pub mod store;
+
 pub mod observe;
 
 mod support;
@@ -40,7 +42,6 @@ pub use leaders::{
     election::{ElectError, Election, ElectionBuilder, Leader, LeaderElector, LeaderGuard, Position},
     schedule, shards,
 };
-pub use leasehold_core as store;
 pub use leasehold_core::{
     Defeat, EncodeError, EndReason, Fence, FencedError, Grant, Held, LeaseName, Lost, LostCause, Mark,
     MemoryStore, NameError, Note, NoteTooLarge, Obstacle, Permit, PermitError, Predecessor, Release,

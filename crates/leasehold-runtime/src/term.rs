@@ -52,8 +52,8 @@ pub(crate) use work::WorkState;
 use crate::{observe::event::WorkerOutcome, support::reply::Reply};
 use leasehold_core::{
     EncodeError, Fence, Grant, LeaseName, Lost, LostCause, Note, NoteTooLarge, Permit, PermitError,
-    Predecessor, ReplicaId, Stale, TraceContext, UnreadableNote, WorkEnd, Writer, refusals::ListenerId,
-    sync::lock,
+    Predecessor, ReplicaId, Stale, TraceContext, UnreadableNote, WorkEnd, Writer,
+    internal::{refusals::ListenerId, sync::lock},
 };
 use serde::{Serialize, de::DeserializeOwned};
 use std::{fmt, sync::Arc, time::Duration};

@@ -1,10 +1,7 @@
 //! The errors of calls, subscriptions, publishing and network setup.
 
-use leasehold::{
-    ElectError, ReplicaId,
-    shards::ShardsError,
-    store::{NameError, StoreError},
-};
+use leasehold::{ElectError, ReplicaId, shards::ShardsError};
+use leasehold_core::{NameError, StoreError};
 use serde::{Deserialize, Serialize};
 use std::{io, path::PathBuf};
 
@@ -60,7 +57,7 @@ pub enum CallError {
     Failed(Reason),
 }
 
-leasehold::store::debug_as_message!(CallError);
+leasehold_core::debug_as_message!(CallError);
 
 impl CallError {
     /// Creates the error for a call that is known to have had no effect. If an entity's handler failed, the
@@ -258,7 +255,7 @@ pub enum PublishError {
     },
 }
 
-leasehold::store::debug_as_message!(PublishError);
+leasehold_core::debug_as_message!(PublishError);
 
 /// The error returned when a network, a service or a proxy could not be started.
 #[derive(thiserror::Error)]
@@ -297,4 +294,4 @@ pub enum NetworkError {
     Shards(#[from] ShardsError),
 }
 
-leasehold::store::debug_as_message!(NetworkError);
+leasehold_core::debug_as_message!(NetworkError);

@@ -18,8 +18,8 @@ use leasehold::{
     Node, ReplicaId,
     extension::{Health, Instruments, Unfit},
     presence::Address,
-    store::AttemptId,
 };
+use leasehold_core::AttemptId;
 use std::{
     collections::HashMap,
     future::pending,

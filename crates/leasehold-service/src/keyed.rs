@@ -25,8 +25,8 @@ use bytes::Bytes;
 use leasehold::{
     Fence, LeaseName, ReplicaId, TokioClock,
     extension::{Handler, Instruments},
-    store::{AttemptId, Claim, GrantWriter, Moment},
 };
+use leasehold_core::{AttemptId, Claim, GrantWriter, Moment};
 use serde::{Deserialize, Deserializer, Serialize, de::DeserializeOwned};
 use std::{borrow::Cow, fmt, sync::Arc};
 use tokio::{sync::oneshot, time::Instant};

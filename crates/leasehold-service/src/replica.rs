@@ -9,10 +9,9 @@ use crate::{Network, TARGET, Transport, lock, readiness::Probe};
 use environment::Environment;
 use futures_util::{FutureExt, future::Shared};
 use leasehold::{
-    BoxError, MemoryStore, Node, Stopped, TestWallClock, TokioClock, WorkResult,
-    shutdown::Signals,
-    store::{SystemWallClock, WallClock},
+    BoxError, MemoryStore, Node, Stopped, TestWallClock, TokioClock, WorkResult, shutdown::Signals,
 };
+use leasehold_core::{SystemWallClock, WallClock};
 use startup::Startup;
 use std::{
     any::Any,

@@ -16,7 +16,8 @@ use crate::{
     wire::{self, Metadata},
 };
 use bytes::Bytes;
-use leasehold::{extension::json, store::Grant};
+use leasehold::extension::json;
+use leasehold_core::Grant;
 use serde::{
     Deserialize, Deserializer, Serialize, Serializer,
     de::{Error, IgnoredAny, Unexpected},

@@ -35,8 +35,8 @@ use leasehold::{
     LeaseName, Node, ReplicaId, Term,
     extension::{Instruments, Witnesses},
     shards::Layout,
-    store::{AttemptId, EndReason},
 };
+use leasehold_core::{AttemptId, EndReason};
 use reader::EncodedBatch;
 use std::{
     collections::{BTreeMap, HashMap, VecDeque},

@@ -20,8 +20,8 @@ use leasehold::{
     extension::{Health, Ring},
     presence::Share,
     shards::Layout,
-    store::{AttemptId, Candidacy, StoreError},
 };
+use leasehold_core::{AttemptId, Candidacy, StoreError};
 use std::time::Duration;
 
 /// How long the entry of a replica that has crashed can still mislead callers. It is well within the default

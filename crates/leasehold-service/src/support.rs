@@ -3,7 +3,7 @@
 use crate::CallError;
 use std::time::Duration;
 
-pub(crate) use leasehold::store::sync::lock;
+pub(crate) use leasehold_core::internal::sync::lock;
 
 /// The target of all spans and log messages.
 pub(crate) const TARGET: &str = "leasehold::service";

@@ -5,12 +5,11 @@ use crate::{
     worker::Worker, writer::Writer,
 };
 use leasehold_core::{
-    Capabilities, Clock, Durability, Finding, Reach, StoreErrorKind,
+    Capabilities, Clock, DriverStore, Durability, Finding, Reach, StoreErrorKind,
     driver::{
         Collection, Connect, Driver, DriverError, Found, Key, Listed, PAGE, Pages, Selection, Swap, Swapped,
         pages_by_cursor,
     },
-    driver_store::DriverStore,
 };
 use std::{fmt, sync::Arc};
 

@@ -19,7 +19,7 @@ use leasehold_core::{
         Attachment, Collection, Condition, DriverError, Entry, Key, Listed, Liveness, Selection, SessionId,
         Swap, Swapped, Version, Write,
     },
-    timing::MAX_TTL,
+    internal::timing::MAX_TTL,
 };
 use rusqlite::{Connection, OptionalExtension, Row, Statement};
 use std::{borrow::Cow, cell::RefCell, collections::BTreeMap, sync::Arc, time::Duration};

@@ -127,6 +127,6 @@ pub use subscription::SqliteSubscription;
 /// store's code in this crate instead of in `leasehold`.
 #[doc(hidden)]
 #[inline(never)]
-pub fn open_shared(address: &str) -> leasehold_core::driver_store::Opening<'_> {
+pub fn open_shared(address: &str) -> leasehold_core::internal::driver_store::Opening<'_> {
     SqliteStore::open_shared(address)
 }

@@ -15,8 +15,7 @@ use crate::{
 use leasehold_core::{
     Clock, StoreError, StoreErrorKind, Verb,
     driver::{Connect, DriverError},
-    format::still_held,
-    lease::Lease,
+    internal::{format::still_held, lease::Lease},
 };
 use rusqlite::{Connection, OpenFlags, TransactionBehavior};
 use std::{

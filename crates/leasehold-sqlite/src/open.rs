@@ -1,7 +1,7 @@
 //! Opening the database, and creating it if it is missing. Files of other programs are never changed.
 
 use crate::{busy_wait::BusyWait, entries, error::Fault, files::Files};
-use leasehold_core::{StoreErrorKind, format::not_migrated};
+use leasehold_core::{StoreErrorKind, internal::format::not_migrated};
 use rusqlite::{Connection, ErrorCode, OpenFlags, TransactionBehavior};
 use std::fs::{File, TryLockError};
 

@@ -10,7 +10,7 @@ use crate::{
     files::Files,
     platform::{self, FileId},
 };
-use leasehold_core::{driver::SessionId, sync::lock};
+use leasehold_core::{driver::SessionId, internal::sync::lock};
 use notify::{
     Event, EventKind, RecommendedWatcher, RecursiveMode, Watcher,
     event::{AccessKind, AccessMode},

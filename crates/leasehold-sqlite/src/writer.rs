@@ -10,7 +10,7 @@ use crate::{
 use leasehold_core::{
     StoreErrorKind,
     driver::{DriverError, Swap, Swapped},
-    sync::lock,
+    internal::sync::lock,
 };
 use std::{
     mem,

@@ -4,12 +4,13 @@
 //! This driver delays the read and the swap separately, so a nearer replica can write in between.
 
 use crate::capacity::Capacity;
-use leasehold::store::{
+use leasehold_core::{
     Capabilities, Finding,
     driver::{
         Collection, Driver, DriverError, Event, Found, Key, Listed, Selection, Subscription, Swap, Swapped,
-        Topic, head::Head,
+        Topic,
     },
+    internal::head::Head,
     memory::{MemoryDriver, MemorySubscription},
 };
 use std::{collections::VecDeque, sync::Arc, time::Duration};

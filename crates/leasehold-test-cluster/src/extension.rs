@@ -22,10 +22,8 @@ use crate::{
     log::LOG,
     search, world,
 };
-use leasehold::{
-    BoxError, NodeBuilder,
-    store::driver::{Collection, Condition, Driver, Selection, Swap},
-};
+use leasehold::{BoxError, NodeBuilder};
+use leasehold_core::driver::{Collection, Condition, Driver, Selection, Swap};
 use std::{ops::Range, sync::Arc, time::Duration};
 
 /// Like [`run`](crate::run), but returns the first failure without shrinking it.

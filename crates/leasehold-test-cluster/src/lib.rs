@@ -50,7 +50,8 @@ pub use cluster::Cluster;
 pub use leasehold_entity::Replica;
 pub use resource::{OpenedResource, Snapshot, TestResource, TestTransaction};
 
-use leasehold::{BoxError, store::sync::lock};
+use leasehold::BoxError;
+use leasehold_core::internal::sync::lock;
 use std::{convert::Infallible, ops::Range};
 
 /// Runs `test` once for each seed, in parallel on all cores, and returns the total number of faults injected.

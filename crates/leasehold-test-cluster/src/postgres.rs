@@ -24,10 +24,8 @@ use crate::{
 };
 use backend::{Backend, LockPolicy, LockWait, RequestOutcome};
 use futures_util::future::LocalBoxFuture;
-use leasehold::{
-    BoxError,
-    store::{TestWallClock, WallClock},
-};
+use leasehold::BoxError;
+use leasehold_core::{TestWallClock, WallClock};
 use leasehold_entity::{
     Storage, StorageError,
     extension::{

@@ -1,7 +1,7 @@
 //! Translates the faults of a host into a plan for its `FaultyStore`.
 
 use crate::faults::Kind;
-use leasehold::store::StoreErrorKind;
+use leasehold_core::StoreErrorKind;
 use leasehold_testkit::{Fault, Faults, faults::Mix};
 use std::time::Duration;
 

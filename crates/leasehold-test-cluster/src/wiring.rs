@@ -10,10 +10,8 @@ use crate::{
     replay::START_TIME,
     world::{TICK, World},
 };
-use leasehold::{
-    BoxError, Node, SharedStore, TokioClock,
-    store::{DriverStore, LeaseStore, WallClock},
-};
+use leasehold::{BoxError, Node, SharedStore, TokioClock};
+use leasehold_core::{DriverStore, LeaseStore, WallClock};
 use leasehold_entity::{
     Replica, Storage,
     extension::{Sql, in_memory},

@@ -14,7 +14,8 @@ use crate::{
     trial::Trial,
 };
 use futures_util::future::LocalBoxFuture;
-use leasehold::{BoxError, MemoryStore, NodeBuilder, store::ManualClock};
+use leasehold::{BoxError, MemoryStore, NodeBuilder};
+use leasehold_core::ManualClock;
 use leasehold_entity::{Replica, extension::Sql};
 use leasehold_testkit::Faults;
 use rand::{RngExt, SeedableRng, rngs::StdRng};

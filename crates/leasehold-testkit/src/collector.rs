@@ -7,7 +7,7 @@ pub use record::{Attributes, Point, Span};
 
 use crate::steps::{PATIENCE, blocking_poll_within};
 use axum::{Router, body::Bytes, http::StatusCode, routing::post};
-use leasehold_core::sync::lock;
+use leasehold_core::internal::sync::lock;
 use opentelemetry_proto::tonic::collector::{
     metrics::v1::{
         ExportMetricsServiceRequest, ExportMetricsServiceResponse,

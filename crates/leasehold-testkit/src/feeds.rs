@@ -14,7 +14,7 @@ mod subscriptions;
 
 pub use random::{assert_same, transcript};
 
-use leasehold_core::feed::relay::Queues;
+use leasehold_core::internal::feed::relay::Queues;
 use subject::Subject;
 
 macro_rules! run {

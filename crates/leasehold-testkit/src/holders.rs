@@ -15,10 +15,12 @@ use crate::{
 use futures_util::{StreamExt, future::join_all, stream::FuturesUnordered};
 use leasehold_core::{
     Acquire, AcquireRequest, BootClock, Claim, Clock, LeaseStore, LostCause, Moment, Renew, Renewal, Timing,
-    driver::link::as_renewal,
+    internal::{
+        link::as_renewal,
+        sync::lock,
+        tenure::{Action, Answer, Event, Tenure},
+    },
     store::ShareMode,
-    sync::lock,
-    tenure::{Action, Answer, Event, Tenure},
 };
 use std::{
     fmt::Write,

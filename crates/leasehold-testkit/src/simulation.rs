@@ -4,7 +4,7 @@
 //! Each seed determines a world: the number of replicas, the ttl, and the rates of faults. It runs through a
 //! period of faults, and must settle after they have ended. Messages are delayed, lost and duplicated.
 //! Processes crash, or are paused while their clocks run on. Clocks differ in rate. The code under test is
-//! the code that ships: the state machines of `leasehold-core`, and [`Lease`](leasehold_core::lease::Lease).
+//! the code that ships: the state machines of `leasehold-core`, and [`Lease`](leasehold_core::internal::lease::Lease).
 //!
 //! The history of each run is checked by [`crate::history`]: for safety at all times, and for progress after
 //! the faults have ended.

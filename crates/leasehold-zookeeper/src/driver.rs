@@ -24,8 +24,9 @@ use leasehold_core::{
     BootClock, Capabilities, Clock as _, Durability, Finding, Reach, StoreErrorKind,
     driver::{
         Attachment, Collection, Connect, Driver, DriverError, Found, Key, Listed, Pages, Selection, Swap,
-        Swapped, Write, link::Limits, pages_by_keys,
+        Swapped, Write, pages_by_keys,
     },
+    internal::link::Limits,
 };
 use recent::RecentEntries;
 use std::{fmt, sync::Arc, time::Duration};
@@ -381,6 +382,6 @@ impl Connect for ZooKeeperDriver {
             address: config.address(),
             capabilities,
         };
-        leasehold_core::driver::check_layout(driver).await
+        leasehold_core::internal::check_layout(driver).await
     }
 }

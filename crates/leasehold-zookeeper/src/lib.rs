@@ -78,6 +78,6 @@ pub type ZooKeeperStore = leasehold_core::DriverStore<ZooKeeperDriver>;
 /// in `leasehold`.
 #[doc(hidden)]
 #[inline(never)]
-pub fn open_shared(address: &str) -> leasehold_core::driver_store::Opening<'_> {
+pub fn open_shared(address: &str) -> leasehold_core::internal::driver_store::Opening<'_> {
     ZooKeeperStore::open_shared(address)
 }

@@ -16,11 +16,8 @@ use crate::{
 };
 use leasehold_core::{
     AttemptId, BootClock, Clock, StoreErrorKind,
-    driver::{
-        DriverError,
-        link::{Limits, backoff, first_ok},
-        or_doubt as on_late_response,
-    },
+    driver::{DriverError, or_doubt as on_late_response},
+    internal::link::{Limits, backoff, first_ok},
 };
 use std::{
     sync::{

@@ -17,11 +17,11 @@
 //! percent-encoded, because ZooKeeper refuses some characters, and `.` and `..` have a meaning.
 
 use leasehold_core::{
-    driver::{
-        Collection, Key, Selection,
+    driver::{Collection, Key, Selection},
+    internal::{
+        format::checksum,
         path::{self, decode, encode},
     },
-    format::checksum,
 };
 
 /// How many nodes count removals. With a single one, each removal would make all other writes start again.

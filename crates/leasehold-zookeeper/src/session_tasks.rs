@@ -3,7 +3,7 @@
 //! `zookeeper-client` 0.11.2 panics if a watch is polled after the task of its session was dropped. A runtime
 //! that shuts down drops its tasks while another thread still polls some, so this can happen at any exit.
 
-use leasehold_core::sync::lock;
+use leasehold_core::internal::sync::lock;
 use spawns_core::{Spawn, Task};
 use std::{
     future::poll_fn,

@@ -4,11 +4,9 @@ use super::service::LEASE;
 use leasehold::{
     BoxError, ReplicaId, SharedStore,
     handoff::{HandoffId, To},
-    store::{
-        Inbox, TraceContext,
-        handoff::request::{self, News, Outcome, Request},
-    },
+    store::{Inbox, TraceContext},
 };
+use leasehold_core::internal::handoff::request::{self, News, Outcome, Request};
 use leasehold_examples_common::process::PATIENCE;
 use std::time::Duration;
 use tokio::time::timeout;

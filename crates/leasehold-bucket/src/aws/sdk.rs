@@ -22,7 +22,7 @@ use aws_smithy_runtime_api::{
 use http::StatusCode;
 use leasehold_core::{
     driver::{DriverError, root_cause},
-    sync::lock,
+    internal::sync::lock,
 };
 use object_store::client::HttpService;
 use std::{

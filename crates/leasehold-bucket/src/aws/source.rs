@@ -14,7 +14,7 @@ use jiff::Timestamp;
 use leasehold_core::{
     StoreErrorKind,
     driver::{DriverError, address::refuse},
-    text,
+    internal::text,
 };
 use object_store::aws::AwsCredential;
 use std::time::{Duration, UNIX_EPOCH};

@@ -25,7 +25,7 @@ pub(crate) fn locate(program: &OsStr) -> Option<PathBuf> {
 /// `NAME=VALUE`.
 pub(crate) fn display_program(program: &OsStr) -> String {
     let program = program.to_string_lossy();
-    let program = leasehold::store::name::masked(&program);
+    let program = leasehold_core::internal::name::masked(&program);
     match program.split_once('=') {
         Some((name, _)) if !name.contains('/') => format!("{name}=…"),
         _ => program.into_owned(),

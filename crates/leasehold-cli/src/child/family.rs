@@ -21,7 +21,7 @@ use super::{
     mark::Mark,
     processes::{self, Process, STOPPED, UNINTERRUPTIBLE_SLEEP},
 };
-use leasehold::store::sync::lock;
+use leasehold_core::internal::sync::lock;
 use rustix::{
     io::Errno,
     process::{Pid, Signal, kill_process},

@@ -29,7 +29,7 @@ mod watchdog;
 pub(super) use guarded::GuardHandle;
 
 use super::family::{FamilyId, GUARD_NAME};
-use leasehold::store::Moment;
+use leasehold_core::Moment;
 use rustix::{
     event::{PollFd, PollFlags, Timespec, poll},
     io::{ioctl_fionbio, ioctl_fionread, write},

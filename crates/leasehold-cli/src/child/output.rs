@@ -6,7 +6,7 @@
 //! pipes. If the reader stops reading altogether, the output is dropped instead.
 
 use super::Account;
-use leasehold::store::{name::masked_line, sync::lock};
+use leasehold_core::internal::{name::masked_line, sync::lock};
 use rustix::{
     event::{PollFd, PollFlags, poll},
     fd::BorrowedFd,

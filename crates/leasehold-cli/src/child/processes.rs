@@ -1,7 +1,7 @@
 //! Lists the processes of a session from `/proc`. Everything here blocks, apart from [`descendants`].
 
 use super::mark::Mark;
-use leasehold::store::sync::lock;
+use leasehold_core::internal::sync::lock;
 use nix::unistd;
 use rustix::{io::Errno, process::Pid};
 use std::{

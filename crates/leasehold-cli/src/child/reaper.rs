@@ -15,7 +15,7 @@ use super::{
     mark::Mark,
     output,
 };
-use leasehold::store::{BootClock, Clock, backoff::doubled, sync::lock};
+use leasehold_core::{BootClock, Clock, backoff::doubled, internal::sync::lock};
 use rustix::{
     io::Errno,
     process::{Pid, WaitOptions, WaitStatus, waitpgid, waitpid},

@@ -1,6 +1,6 @@
 //! Parsers for human-readable durations, such as `300ms`, `10s`, `5m`, `1h30m`.
 
-use leasehold::store::timing::{MAX_TTL, MIN_TTL};
+use leasehold_core::internal::timing::{MAX_TTL, MIN_TTL};
 use std::time::Duration;
 
 /// The upper bound of [`span`]: one leap year.

@@ -1,10 +1,8 @@
 //! The options that set how a lease is held while a command runs.
 
 use super::{HealthOptions, duration};
-use leasehold::{
-    LeaseName,
-    store::{Timing, TimingError},
-};
+use leasehold::LeaseName;
+use leasehold_core::{Timing, TimingError};
 use std::time::Duration;
 
 /// The default of `--grace`, unless the ttl is too short for it.

@@ -17,10 +17,8 @@ use super::{
 };
 use crate::exit;
 use clap::{Args, Subcommand};
-use leasehold::{
-    LeaseName, ReplicaId, schedule,
-    store::{ResourceName, name::masked},
-};
+use leasehold::{LeaseName, ReplicaId, schedule};
+use leasehold_core::{ResourceName, internal::name::masked};
 use std::{convert::Infallible, ffi::OsString, time::Duration};
 
 /// The commands of the program.

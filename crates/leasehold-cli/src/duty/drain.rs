@@ -9,10 +9,8 @@
 //! announces the length of its drain in a *roster*, a list in the store whose entries expire.
 
 use crate::{say, session::Session, signals::Signals, systemd};
-use leasehold::{
-    LeaseName, Node, ReplicaId, RosterEntry,
-    store::{AttemptId, Candidacy, StoreError},
-};
+use leasehold::{LeaseName, Node, ReplicaId, RosterEntry};
+use leasehold_core::{AttemptId, Candidacy, StoreError};
 use sha2::{Digest, Sha256};
 use std::time::Duration;
 use tokio::{sync::watch, task::JoinSet, time::sleep};

@@ -10,7 +10,8 @@ use crate::{
     exit::Exit,
     say,
 };
-use leasehold::{Term, store::Timing};
+use leasehold::Term;
+use leasehold_core::Timing;
 use std::{path::Path, sync::LazyLock, time::Duration};
 use tokio::time::{Instant, sleep, timeout};
 

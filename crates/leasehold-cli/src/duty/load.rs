@@ -7,7 +7,7 @@
 use super::CommandRunner;
 use crate::notes::Notes;
 use leasehold::Term;
-use leasehold_core::text;
+use leasehold_core::internal::text;
 use std::{
     convert::Infallible,
     fs::{self, File},

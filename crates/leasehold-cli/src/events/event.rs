@@ -3,7 +3,8 @@
 //! A *term* is the time for which one replica holds a lease, and a *claim* is the store's record of that. A
 //! *slot* is one time at which a schedule is due.
 
-use leasehold::{Predecessor, observe::Happening, schedule::SlotOutcome, store::handoff::request::News};
+use leasehold::{Predecessor, observe::Happening, schedule::SlotOutcome};
+use leasehold_core::internal::handoff::request::News;
 use serde::Serialize;
 use std::{borrow::Cow, time::Duration};
 

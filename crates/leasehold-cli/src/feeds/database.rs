@@ -12,11 +12,11 @@ use futures_util::future::BoxFuture;
 use leasehold::{
     admin::{AdminError, AdminErrorKind, Change, ConsumerAdmin, Feeds, Rewind},
     relay::ParkedKey,
-    store::{
-        driver::address::normalize,
-        name::{has_password, masked},
-    },
     topic::{Start, Topics},
+};
+use leasehold_core::{
+    driver::address::normalize,
+    internal::name::{has_password, masked},
 };
 
 /// What `doctor` and `feed list --check` say after a move that has copied no sequences.
@@ -131,7 +131,7 @@ impl FeedDatabase {
 
     #[cfg(feature = "postgres")]
     async fn open_postgres(url: &str) -> Result<Self, Error> {
-        use leasehold::store::StoreErrorKind;
+        use leasehold_core::StoreErrorKind;
         use leasehold_fence::postgres::{Database, Identifier};
         use leasehold_postgres::{Config, extension};
         use std::{convert::Infallible, sync::Arc};

@@ -7,9 +7,11 @@ use jiff::Timestamp;
 use leasehold::{
     admin::{self, ConsumerStatus, PartitionStatus},
     relay::ParkedKey,
-    store::name::masked,
 };
-use leasehold_core::feed::{destination::Cause, relay::MAX_COUNTED_ROWS, topic::Subscriber};
+use leasehold_core::internal::{
+    feed::{destination::Cause, relay::MAX_COUNTED_ROWS, topic::Subscriber},
+    name::masked,
+};
 use serde::{Serialize, Serializer};
 use std::time::SystemTime;
 

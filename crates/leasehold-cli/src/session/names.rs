@@ -3,12 +3,10 @@
 
 use super::Session;
 use crate::{exit::Exit, say};
-use leasehold::{
-    LeaseName,
-    store::{
-        Verb,
-        name::{has_password, masked},
-    },
+use leasehold::LeaseName;
+use leasehold_core::{
+    Verb,
+    internal::name::{has_password, masked},
 };
 use std::collections::BTreeSet;
 

@@ -4,7 +4,7 @@
 //! loaded its users yet. If the server breaks off the connection, that is reported and tried again, although
 //! a wrong TLS setting can be the cause.
 
-use leasehold::store::{StoreErrorKind, backoff::Backoff, driver::link::backoff};
+use leasehold_core::{StoreErrorKind, backoff::Backoff, internal::link::backoff};
 use std::{array, time::Duration};
 use tokio::time::Instant;
 

@@ -25,8 +25,8 @@ use futures_util::future::join_all;
 use leasehold::{
     Node,
     schedule::{AtMostOnce, Promise, Schedule, ScheduleBuilder, ScheduleError, Timetable},
-    store::Timing,
 };
+use leasehold_core::Timing;
 use rustix::fs::{Access, access};
 use std::{env, path::Path, time::Duration};
 use tokio::{sync::mpsc::UnboundedReceiver, time::timeout};

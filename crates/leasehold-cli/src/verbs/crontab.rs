@@ -42,11 +42,8 @@ use futures_util::{
     FutureExt,
     future::{LocalBoxFuture, OptionFuture},
 };
-use leasehold::{
-    LeaseName, Node,
-    schedule::Schedule,
-    store::{Capabilities, name::masked},
-};
+use leasehold::{LeaseName, Node, schedule::Schedule};
+use leasehold_core::{Capabilities, internal::name::masked};
 use problem::{Problem, Severity};
 use rivals::Lines;
 use rustix::process::{Signal, geteuid};

@@ -25,7 +25,7 @@ use crate::{
     session::{self, Session},
 };
 use futures_util::future::OptionFuture;
-use leasehold::store::{Durability, Finding, Reach, Severity, Timing, Verb};
+use leasehold_core::{Durability, Finding, Reach, Severity, Timing, Verb};
 use measure::{Measurements, Percentiles};
 use serde_json::{Value, json};
 use std::time::Duration;
@@ -398,7 +398,7 @@ mod tests {
             Percentiles { p50: max, p99: max, max }
         };
         let (read, write, lag) = (percentiles(0), percentiles(write_ms), percentiles(lag_ms));
-        let mut stalls = leasehold::store::Stalls::default();
+        let mut stalls = leasehold_core::Stalls::default();
         // For a large lag, simulate about 3 s of samples with a long tail up to that lag.
         if lag_ms > 50 {
             (1..150).for_each(|nth| stalls.add(Duration::from_millis(20), lag.max / nth));

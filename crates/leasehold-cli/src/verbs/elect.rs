@@ -16,11 +16,8 @@ use crate::{
     supervise::Passing,
     systemd,
 };
-use leasehold::{
-    BoxError, Election, Fence, LeaseName, Node, Position, Term,
-    observe::Standing,
-    store::{LeaseState, campaign::Defeat},
-};
+use leasehold::{BoxError, Election, Fence, LeaseName, Node, Position, Term, observe::Standing};
+use leasehold_core::{Defeat, LeaseState};
 use std::{
     sync::{
         Arc,

@@ -18,8 +18,8 @@ use crate::{
     say::{self, Unwritten},
     session::{self, Session},
 };
-use leasehold::{LeaseName, store::LeaseState};
-use leasehold_core::text;
+use leasehold::LeaseName;
+use leasehold_core::{LeaseState, internal::text};
 use leasehold_entity::extension::admin::{self, Action, Admin, Error, Options, Shortening, Stored};
 use serde_json::{Value, json};
 use std::io::Read;

@@ -15,7 +15,7 @@ use crate::{
     signals::Signals,
     supervise::{Passing, Supervised, supervise},
 };
-use leasehold::store::{Admit, BootClock, Clock, GateGuard, Retry, Verb};
+use leasehold_core::{Admit, BootClock, Clock, GateGuard, Retry, Verb};
 use std::{future::pending, io::IsTerminal, pin::pin, time::Duration};
 use tokio::time::timeout;
 

@@ -19,15 +19,13 @@ use crate::{
     observed, say,
     session::{Session, report_change_error, report_store_error, report_unknown},
 };
-use leasehold::{
-    LeaseName, ReplicaId,
-    handoff::HandoffId,
-    store::{
-        Claim, Inbox, LeaseRecord, LeaseState, StoreError, Verb,
-        handoff::{
-            Plan, To, Vacated,
-            request::{self, News, Outcome, Request},
-        },
+use leasehold::{LeaseName, ReplicaId, handoff::HandoffId};
+use leasehold_core::{
+    Claim, Inbox, LeaseRecord, LeaseState, StoreError, Verb,
+    handoff::{To, Vacated},
+    internal::handoff::{
+        Plan,
+        request::{self, News, Outcome, Request},
     },
 };
 use report::{Report, Verdict};

@@ -10,8 +10,8 @@ use crate::{
 use leasehold::{
     LeaseName,
     schedule::{Failure, Slot, SlotOutcome},
-    store::{BootClock, Clock},
 };
+use leasehold_core::{BootClock, Clock};
 use std::{path::Path, time::Duration};
 use tokio::time::timeout;
 

@@ -11,13 +11,10 @@ use crate::{
     say,
     session::{Session, report_change_error},
 };
-use leasehold::{
-    LeaseName,
-    observe::Happening,
-    store::{
-        Verb,
-        schedule::{Ledger, Slot, change},
-    },
+use leasehold::{LeaseName, observe::Happening};
+use leasehold_core::{
+    Verb,
+    schedule::{Ledger, Slot, change},
 };
 
 pub(super) async fn pause(pause: Pause, common: Common) -> Result<Exit, Exit> {

@@ -10,7 +10,7 @@ use crate::{
     say::{self, Unwritten},
     session::{Session, report_store_error, report_unknown},
 };
-use leasehold::store::{StoreError, listing::PruneOptions};
+use leasehold_core::{StoreError, listing::PruneOptions};
 
 pub(super) async fn prune(prune: Prune, common: Common) -> Result<Exit, Exit> {
     let session = Session::open(common).await?;

@@ -8,10 +8,8 @@ use crate::{
     say,
     session::{Session, report_change_error, report_store_error},
 };
-use leasehold::{
-    LeaseName,
-    store::{Verb, lease::Raised},
-};
+use leasehold::LeaseName;
+use leasehold_core::{Verb, internal::lease::Raised};
 
 /// Raises each lease that the name stands for. A held lease does not keep the others from being raised.
 pub(super) async fn raise(raise: FenceRaise, common: Common) -> Result<Exit, Exit> {

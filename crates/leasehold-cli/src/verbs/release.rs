@@ -8,10 +8,8 @@ use crate::{
     say,
     session::{Session, report_change_error},
 };
-use leasehold::{
-    LeaseName,
-    store::{Force, LeaseState, StoreError, Verb},
-};
+use leasehold::LeaseName;
+use leasehold_core::{Force, LeaseState, StoreError, Verb};
 use std::time::Duration;
 
 pub(super) async fn release(release: Release, common: Common) -> Result<Exit, Exit> {

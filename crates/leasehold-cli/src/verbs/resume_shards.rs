@@ -9,11 +9,8 @@ use crate::{
     say,
     session::{Session, report_change_error, report_store_error},
 };
-use leasehold::{
-    LeaseName,
-    extension::Suspects,
-    store::{LeaseRecord, Verb},
-};
+use leasehold::{LeaseName, extension::Suspects};
+use leasehold_core::{LeaseRecord, Verb};
 
 /// Resumes the paused shards that `name` refers to. Returns whether it is the name of a group or a shard.
 pub(super) async fn resume(name: &LeaseName, session: &Session) -> Result<bool, Exit> {

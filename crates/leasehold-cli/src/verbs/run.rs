@@ -17,10 +17,8 @@ use crate::{
     supervise::Passing,
     systemd,
 };
-use leasehold::{
-    ConfigError, Finished, HoldError, LeaseName,
-    store::{Claim, LostCause, Release, campaign::Defeat, campaign::Obstacle},
-};
+use leasehold::{ConfigError, Finished, HoldError, LeaseName};
+use leasehold_core::{Claim, Defeat, LostCause, Obstacle, Release};
 use rustix::process::Signal;
 use std::{
     convert::Infallible,
@@ -171,7 +169,7 @@ async fn refuse_nested_hold(
 
 /// Returns the lease of a place, or `None` if its name is too long. The semaphore reports that error itself.
 fn place_lease(semaphore: &LeaseName, place: u32) -> Option<LeaseName> {
-    leasehold::store::semaphore::place(semaphore, place).ok()
+    leasehold_core::internal::semaphore::place(semaphore, place).ok()
 }
 
 /// Reports that no place was free. With `--try` that is expected, so it is printed only on a terminal.

@@ -25,10 +25,10 @@ use history::Row;
 use leasehold::{
     BoxError, LeaseName, Node,
     schedule::{AtMostOnce, Run, Slot, SlotOutcome},
-    store::{
-        Timing, Verb,
-        name::{has_password, masked},
-    },
+};
+use leasehold_core::{
+    Timing, Verb,
+    internal::name::{has_password, masked},
 };
 use std::collections::BTreeMap;
 use tokio::sync::watch;

@@ -15,8 +15,8 @@ use crate::{
 use leasehold::{
     BoxError, LeaseName, StoreHandle,
     schedule::{Promise, Run, ScheduleBuilder, ScheduleError},
-    store::{Reach, Retry, StoreError, Timing, Verb, schedule::StoredLedger},
 };
+use leasehold_core::{Reach, Retry, StoreError, Timing, Verb, schedule::StoredLedger};
 use rustix::process::Signal;
 use std::{
     sync::{

@@ -26,8 +26,8 @@ use crate::{
 use leasehold::{
     Node,
     schedule::{AtMostOnce, Promise, ScheduleBuilder, ScheduleError, Skipped, SlotOutcome},
-    store::Timing,
 };
+use leasehold_core::Timing;
 use std::{ffi::OsString, time::Duration};
 use tokio::sync::mpsc::UnboundedReceiver;
 

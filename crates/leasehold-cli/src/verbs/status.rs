@@ -21,10 +21,8 @@ use crate::{
 use failure::Failure;
 use feeds::Feeds;
 use jiff::Timestamp;
-use leasehold::{
-    Predecessor,
-    store::{Candidacy, LeaseRecord, LeaseState},
-};
+use leasehold::Predecessor;
+use leasehold_core::{Candidacy, LeaseRecord, LeaseState};
 use report::Report;
 use seats::SharerList;
 use serde::Serialize;

@@ -14,10 +14,8 @@ use crate::{
     session::{Session, report_store_error},
 };
 use futures_util::FutureExt;
-use leasehold::{
-    LeaseName,
-    store::{LeaseRecord, LeaseState, Scope, WatchEvent},
-};
+use leasehold::LeaseName;
+use leasehold_core::{LeaseRecord, LeaseState, Scope, WatchEvent};
 use std::{collections::BTreeMap, pin::pin, time::Duration};
 use steps::Steps;
 use tokio::{

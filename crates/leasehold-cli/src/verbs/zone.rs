@@ -9,7 +9,8 @@ use super::{
 };
 use crate::cli::{Cron, When};
 use jiff::{SignedDuration, Timestamp, tz::TimeZone};
-use leasehold::{StoreHandle, schedule::Timetable, store::Verb};
+use leasehold::{StoreHandle, schedule::Timetable};
+use leasehold_core::Verb;
 
 /// The most times that are compared to tell whether an hourly expression depends on the zone.
 const MAX_SLOTS_COMPARED: usize = 120;

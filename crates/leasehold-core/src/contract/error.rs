@@ -377,7 +377,6 @@ impl fmt::Display for StoreError {
 }
 
 /// Iterates over an error and then each of its causes.
-#[doc(hidden)]
 pub fn chain<'a>(error: &'a (dyn Error + 'static)) -> impl Iterator<Item = &'a (dyn Error + 'static)> {
     std::iter::successors(Some(error), |&error| error.source())
 }

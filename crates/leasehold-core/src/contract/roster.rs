@@ -3,9 +3,7 @@
 mod head;
 mod hint;
 
-#[doc(hidden)]
 pub use head::{NODES_AWAKE, QueuePrefix, RosterHead, Tail, WakeUp, WakeUps};
-#[doc(hidden)]
 pub use hint::{Barrier, LULL_TTL};
 
 use crate::{AttemptId, LeaseName, ReplicaId};

@@ -507,6 +507,6 @@ impl<D: Documents + Connect> Connect for ObservedDriver<D> {
     }
 
     async fn connect(config: &Self::Config) -> Result<Self, DriverError> {
-        super::check_layout(Self::on(D::connect(config).await?)).await
+        super::layout::check_layout(Self::on(D::connect(config).await?)).await
     }
 }

@@ -38,7 +38,6 @@ pub type Pages<'a, T = Entry> = BoxStream<'a, Result<Page<T>, DriverError>>;
 type Page<T> = Vec<(Key, Result<T, DriverError>)>;
 
 /// Returns how many entries the page that is read now should have. It is at most [`PAGE`].
-#[doc(hidden)]
 #[must_use]
 pub fn page_size() -> usize {
     PAGE_SIZE.try_with(|size| *size).unwrap_or(PAGE)

@@ -40,8 +40,8 @@ pub struct Next {
 }
 
 /// The answer to a request to raise the counter of a lease.
-#[doc(hidden)]
 #[derive(Debug, Clone, PartialEq, Eq)]
+#[allow(missing_docs, reason = "the fields name the term")]
 pub enum Raised {
     /// The counter was raised, and nothing else has changed.
     Done,

@@ -33,7 +33,6 @@ mod search;
 mod state;
 
 pub use event::{Action, Event};
-#[doc(hidden)]
 pub use search::SearchLimits;
 pub use state::Phase;
 

@@ -14,7 +14,6 @@ const ENCODED: &AsciiSet = &CONTROLS.add(b'%');
 
 /// The failure of a term's work, as [`Predecessor::failure`](crate::Predecessor::failure) returns it. It is
 /// for people to read, and no decision depends on it.
-#[doc(hidden)]
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct WorkFailure {
     /// How many terms in a row have failed, on any replicas.

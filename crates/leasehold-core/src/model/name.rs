@@ -2,7 +2,6 @@
 
 mod password;
 
-#[doc(hidden)]
 pub use password::{has_password, masked, masked_address, masked_line};
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de::Error};

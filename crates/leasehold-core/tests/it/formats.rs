@@ -3,9 +3,12 @@
 use leasehold_core::{
     Admit, Fence, FenceChecks, LeaseName, LeaseStore, MemoryStore, Messages, Note, ReplicaId, ResourceName,
     Roster, StoreErrorKind, WorkEnd,
-    driver::{Collection, Condition, Content, Driver, DriverError, Key, Liveness, Swap, check_layout},
-    handoff::{MessageKind, request, wire},
-    lease::Lease,
+    driver::{Collection, Condition, Content, Driver, DriverError, Key, Liveness, Swap},
+    internal::{
+        check_layout,
+        handoff::{MessageKind, request, wire},
+        lease::Lease,
+    },
     schedule::{Author, Ledger, Slot, SlotOutcome},
 };
 use serde_json::Value;

@@ -10,7 +10,8 @@ mod wire;
 use crate::common::{MS, fence, lease};
 use leasehold_core::{
     TraceContext,
-    handoff::{Ask, HandoffId, HandoffMessage, MessageKind, Otherwise, Plan, To},
+    handoff::{HandoffId, To},
+    internal::handoff::{Ask, HandoffMessage, MessageKind, Otherwise, Plan},
 };
 use std::time::Duration;
 

@@ -1,6 +1,6 @@
 //! The JSON of users' values: what is refused, and what the error of a reader says.
 
-use leasehold_core::json::{explain, parse, to_sent, to_sent_as_same_type, to_stored};
+use leasehold_core::internal::json::{explain, parse, to_sent, to_sent_as_same_type, to_stored};
 use serde::{Deserialize, Deserializer, Serialize, de::DeserializeOwned};
 use serde_json::{Value, json};
 use std::{collections::BTreeMap, fmt::Debug, net::Ipv4Addr};

@@ -2,8 +2,10 @@
 
 use crate::common::{ME, MS, lease, record, replica, request};
 use leasehold_core::{
-    campaign::{self, Campaign, Config},
-    tenure::{self, Tenure},
+    internal::{
+        campaign::{self, Campaign, Config},
+        tenure::{self, Tenure},
+    },
     *,
 };
 use std::{error::Error, fmt::Debug, sync::Arc, time::Duration};

@@ -2,8 +2,8 @@
 
 use crate::common::{ME, MS, at, fence, replica};
 use leasehold_core::{
-    Acquire, Fence, Held, StoreError, StoreErrorKind, Timing, Verb,
-    campaign::{Action, Campaign, Config, Defeat, Event, Patience},
+    Acquire, Defeat, Fence, Held, StoreError, StoreErrorKind, Timing, Verb,
+    internal::campaign::{Action, Campaign, Config, Event, Patience},
 };
 
 fn begin(patience: Patience, released_term: Option<Fence>) -> Campaign {

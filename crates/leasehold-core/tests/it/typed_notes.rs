@@ -1,7 +1,7 @@
 //! Typed notes: what is read, what is refused, and that what is refused is kept.
 
 use crate::common::fence;
-use leasehold_core::{EncodeError, Note, NoteFault, note::MAX_NOTE_BYTES};
+use leasehold_core::{EncodeError, Note, NoteFault, internal::note::MAX_NOTE_BYTES};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 

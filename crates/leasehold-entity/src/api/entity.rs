@@ -11,7 +11,8 @@ use crate::{
     database::messages::Due,
     key::{CallId, handler::AlarmChange},
 };
-use leasehold::{BoxError, extension::json, store::AttemptId};
+use leasehold::{BoxError, extension::json};
+use leasehold_core::AttemptId;
 use leasehold_service::Protocol;
 use serde::{Serialize, de::DeserializeOwned};
 use std::{

@@ -22,8 +22,8 @@ use leasehold::{
     LeaseName, Node, ReplicaId, RosterEntry, Term,
     extension::{Instruments, Unfit},
     shards::{Layout, Shards, ShardsBuilder},
-    store::{AttemptId, Candidacy},
 };
+use leasehold_core::{AttemptId, Candidacy};
 use leasehold_service::{Network, NetworkError, extension};
 use std::{any::TypeId, fmt, sync::Arc, time::Duration};
 use tokio::sync::watch;

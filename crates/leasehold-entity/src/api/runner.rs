@@ -37,7 +37,8 @@ use crate::{
 };
 use bytes::Bytes;
 use futures_util::{FutureExt, future::BoxFuture};
-use leasehold::{extension::panic_text, store::WallClock};
+use leasehold::extension::panic_text;
+use leasehold_core::WallClock;
 use leasehold_service::{
     Protocol, Reason,
     extension::{HeldReply, KeyedCall, variant},

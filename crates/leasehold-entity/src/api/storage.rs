@@ -10,10 +10,8 @@ use crate::{
         lease_store::{LeaseStore, LeaseStores},
     },
 };
-use leasehold::{
-    Fence,
-    store::{SharedStore, driver::address::normalize},
-};
+use leasehold::Fence;
+use leasehold_core::{SharedStore, driver::address::normalize};
 use std::{
     fmt,
     sync::{Arc, Mutex, Weak},

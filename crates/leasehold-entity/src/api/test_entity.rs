@@ -22,7 +22,7 @@ use crate::{
     },
 };
 use bytes::Bytes;
-use leasehold::store::{SystemWallClock, TestWallClock, WallClock};
+use leasehold_core::{SystemWallClock, TestWallClock, WallClock};
 use leasehold_service::{
     CallError, Protocol, Reason, Reply,
     extension::{KeyedCall, decode},

@@ -31,7 +31,8 @@ use crate::{
     StorageError, TARGET,
     database::{Database, Fault, FaultKind, Part, UnwrittenPart, retry_pauses},
 };
-use leasehold::{extension::Instruments, store::backoff::Backoff};
+use leasehold::extension::Instruments;
+use leasehold_core::backoff::Backoff;
 use std::{
     sync::{Arc, atomic::Ordering::SeqCst},
     time::Duration,

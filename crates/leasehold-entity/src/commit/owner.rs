@@ -22,7 +22,8 @@ use crate::{
     StorageError, TARGET,
     database::{CHECKPOINT, OwnerRow, Part, Read, Record, Table},
 };
-use leasehold::{Fence, Term, extension::Instruments, store::Stale};
+use leasehold::{Fence, Term, extension::Instruments};
+use leasehold_core::Stale;
 use leasehold_service::extension::Outlet;
 use std::sync::{
     Arc,

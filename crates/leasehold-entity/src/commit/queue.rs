@@ -587,7 +587,7 @@ impl<T: Item> IsolatedKey<T> {
 
     /// The pause after the key's next failure, which doubles each time that it fails alone.
     fn backoff(&self) -> Duration {
-        leasehold::store::backoff::doubled(FIRST_PAUSE, self.failed_alone, LONGEST_BACKOFF)
+        leasehold_core::backoff::doubled(FIRST_PAUSE, self.failed_alone, LONGEST_BACKOFF)
     }
 }
 

@@ -12,7 +12,7 @@ use crate::{
     database::{Database, Read, Record, retry_pauses},
     lock,
 };
-use leasehold::store::backoff::Backoff;
+use leasehold_core::backoff::Backoff;
 use std::sync::Arc;
 use tokio::{
     sync::{Mutex, mpsc, oneshot},

@@ -10,7 +10,7 @@
 //! which are the stored replies to calls.
 
 use bytes::Bytes;
-use leasehold::store::TraceContext;
+use leasehold_core::TraceContext;
 use std::{
     sync::Arc,
     time::{Duration, SystemTime},

@@ -37,10 +37,8 @@ use bytes::Bytes;
 use clock::DatabaseClock;
 use functions::{Function, Functions};
 use futures_util::FutureExt;
-use leasehold::{
-    shards::Layout,
-    store::{StoreErrorKind, WallClock},
-};
+use leasehold::shards::Layout;
+use leasehold_core::{StoreErrorKind, WallClock};
 use leasehold_postgres::{
     Config,
     extension::{Failure, Query},

@@ -75,7 +75,7 @@ pub(super) fn explain_missing_object(why: &str) -> String {
 #[cfg(test)]
 pub(super) fn assert_describes(script: &str, recorded: (u32, u32)) {
     let lines = script.lines().filter(|line| !line.is_empty() && !line.starts_with("--"));
-    let hash = leasehold::store::format::checksum(&lines.collect::<Vec<_>>().join("\n"));
+    let hash = leasehold_core::internal::format::checksum(&lines.collect::<Vec<_>>().join("\n"));
     assert_eq!(
         (Revision::CURRENT.0, hash),
         recorded,

@@ -15,7 +15,8 @@ use crate::{
     },
 };
 use futures_util::future::BoxFuture;
-use leasehold::{shards::Layout, store::WallClock};
+use leasehold::shards::Layout;
+use leasehold_core::WallClock;
 use std::{fmt, sync::Arc};
 use tokio::sync::oneshot;
 

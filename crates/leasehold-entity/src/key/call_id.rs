@@ -1,6 +1,6 @@
 //! The id of a call. It names the call's *receipt*, the stored reply that answers a retry.
 
-use leasehold::store::AttemptId;
+use leasehold_core::AttemptId;
 use leasehold_service::extension::{Attempt, Header};
 use std::sync::{
     Arc, LazyLock,

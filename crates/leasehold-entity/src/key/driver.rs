@@ -28,7 +28,8 @@ use crate::{
     error::turn_error,
     shard::{Shard, Suspect},
 };
-use leasehold::{extension::OwnedSpan, store::AttemptId};
+use leasehold::extension::OwnedSpan;
+use leasehold_core::AttemptId;
 use leasehold_service::{Reason, extension::Estimate};
 use pages::OpenPage;
 use room::{PollPermit, PreparedTurn};

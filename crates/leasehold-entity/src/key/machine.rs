@@ -46,7 +46,7 @@ use crate::{
     shard::{CrashCounts, FIRST_ALLOWANCE, Settings, active_key_bytes},
 };
 use bytes::Bytes;
-use leasehold::store::AttemptId;
+use leasehold_core::AttemptId;
 use leasehold_service::{Reason, extension::Attempt};
 use std::{
     collections::{HashMap, HashSet, VecDeque},

@@ -8,7 +8,7 @@
 use super::CallId;
 use crate::error::turn_error;
 use bytes::Bytes;
-use leasehold::store::format::checksum;
+use leasehold_core::internal::format::checksum;
 use leasehold_service::Reason;
 use std::time::Duration;
 

@@ -15,7 +15,7 @@ use crate::{
     },
     shard::{CrashCounts, MAX_CRASHES},
 };
-use leasehold::store::AttemptId;
+use leasehold_core::AttemptId;
 use std::{
     sync::Arc,
     time::{Duration, SystemTime},
@@ -217,5 +217,5 @@ fn update_row(row: &Message, failures: i64, error: &str, pause: Option<Duration>
 /// Returns the pause before a retry, which doubles with each failure: 1 s, 2 s, 4 s, and so on.
 fn retry_pause(failures: i64) -> Duration {
     let times = u32::try_from(failures.max(0)).unwrap_or(u32::MAX);
-    leasehold::store::backoff::doubled(Duration::from_secs(1), times, LONGEST_RETRY_PAUSE)
+    leasehold_core::backoff::doubled(Duration::from_secs(1), times, LONGEST_RETRY_PAUSE)
 }

@@ -22,7 +22,7 @@ use crate::{
     shard::{PageRequest, RunningTask, Shard, Suspect, TaskPlace},
 };
 use futures_util::future::{AbortHandle, Abortable};
-use leasehold::store::AttemptId;
+use leasehold_core::AttemptId;
 use leasehold_service::extension::Hold;
 use std::{pin::pin, sync::Arc, task::Poll, time::Duration};
 use tokio::time::{Instant, sleep, timeout};

@@ -18,10 +18,8 @@ use crate::{
     database::{CHECKPOINT, Database, lease_stores},
     lock,
 };
-use leasehold::{
-    LeaseName, ReplicaId, StoreHandle,
-    store::{AttemptId, Candidacy, SharedStore, StoreError, Verb},
-};
+use leasehold::{LeaseName, ReplicaId, StoreHandle};
+use leasehold_core::{AttemptId, Candidacy, SharedStore, StoreError, Verb};
 use std::{
     collections::BTreeSet,
     sync::{Arc, Mutex, Weak},

@@ -4,7 +4,7 @@
 //! log: an append is stored here first, then copied to the data file, and then truncated away.
 
 use super::folder::sync_folder;
-use leasehold_core::{Fence, LeaseName, Mark, format};
+use leasehold_core::{Fence, LeaseName, Mark, internal::format};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 use std::{

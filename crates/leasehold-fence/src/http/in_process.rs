@@ -5,7 +5,7 @@
 //! requests with lower tokens have ended.
 
 use super::Marks;
-use leasehold_core::{BoxFuture, Fence, FencedError, GateGuard, Mark, fenced::compare, sync::lock};
+use leasehold_core::{BoxFuture, Fence, FencedError, GateGuard, Mark, fenced::compare, internal::sync::lock};
 use std::{
     collections::{BTreeMap, HashMap},
     sync::{Arc, Mutex},

@@ -2,9 +2,7 @@
 //!
 //! A *mark* is the highest fencing token that a resource has accepted for a lease; a [`Mark`] is its key.
 
-use leasehold_core::{
-    BoxFuture, Fence, FenceChecks, FencedError, GateGuard, Mark, StoreErrorKind, outcome::Admit,
-};
+use leasehold_core::{Admit, BoxFuture, Fence, FenceChecks, FencedError, GateGuard, Mark, StoreErrorKind};
 use std::sync::Arc;
 
 /// The highest fencing tokens that a service has accepted.

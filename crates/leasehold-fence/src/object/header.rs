@@ -4,7 +4,7 @@
 //! learns from the ids whether its write was applied.
 
 use bytes::Bytes;
-use leasehold_core::{AttemptId, Fence, LeaseName, Mark, format};
+use leasehold_core::{AttemptId, Fence, LeaseName, Mark, internal::format};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 

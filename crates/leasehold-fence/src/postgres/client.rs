@@ -6,7 +6,7 @@
 //!
 //! All parameters and columns are text, in forms that no setting changes. So a client needs to know no other type.
 
-use leasehold_core::{FencedError, feed::destination::Session, resource::Request};
+use leasehold_core::{FencedError, internal::feed::destination::Session, resource::Request};
 use std::{error::Error, str::FromStr};
 use tokio_postgres::error::SqlState;
 

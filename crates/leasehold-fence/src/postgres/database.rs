@@ -10,7 +10,7 @@ use super::{
 use crate::probe::as_no_answer;
 use leasehold_core::{
     FencedError,
-    feed::topic::DatabaseId,
+    internal::feed::topic::DatabaseId,
     resource::{Access, Resource},
 };
 use std::{fmt, sync::Arc};

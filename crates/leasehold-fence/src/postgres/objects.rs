@@ -88,7 +88,7 @@ impl Objects {
     pub(crate) fn assert_revision_describes_script(&self, hashes: &[u32]) {
         let statements: Vec<_> =
             self.script.lines().filter(|line| !line.is_empty() && !line.starts_with("--")).collect();
-        let hash = leasehold_core::format::checksum(&statements.join("\n"));
+        let hash = leasehold_core::internal::format::checksum(&statements.join("\n"));
         assert_eq!(
             (self.revision as usize, Some(&hash)),
             (hashes.len(), hashes.last()),

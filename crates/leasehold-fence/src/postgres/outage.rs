@@ -1,7 +1,7 @@
 //! Tells an outage, which an opened database waits out, from a mistake in its setup.
 
 use super::refused::{self, Report, convert, refused_with};
-use leasehold_core::{FencedError, error::chain};
+use leasehold_core::{FencedError, internal::error::chain};
 use leasehold_postgres_locks::said as describe_error;
 use std::{io, time::Duration};
 use tokio_postgres::error::SqlState;

@@ -5,7 +5,7 @@ use super::{
     statements::END_IF_READ_ONLY,
     turns::{Loan, Turns, Unserved, View},
 };
-use leasehold_core::{BoxFuture, FencedError, error::chain};
+use leasehold_core::{BoxFuture, FencedError, internal::error::chain};
 use leasehold_postgres_locks::said as describe_error;
 use std::{
     error::Error,

@@ -9,7 +9,7 @@ use super::{
 };
 use leasehold_core::{
     BoxFuture, FencedError,
-    feed::destination::{Destination, Key, Row, Session, UNDECIDED},
+    internal::feed::destination::{Destination, Key, Row, Session, UNDECIDED},
     resource::Access,
 };
 use std::{error::Error, time::Duration};

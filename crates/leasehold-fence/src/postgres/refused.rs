@@ -2,7 +2,9 @@
 //!
 //! A *mark* is the highest fencing token that a resource has accepted for a lease; a [`Mark`] is its key.
 
-use leasehold_core::{Fence, FencedError, LeaseName, Mark, ResourceName, Stale, Writer, error::chain};
+use leasehold_core::{
+    Fence, FencedError, LeaseName, Mark, ResourceName, Stale, Writer, internal::error::chain,
+};
 use leasehold_postgres_locks::{CommitError, said as describe_error};
 use std::error::Error;
 use tokio_postgres::{Transaction, error::SqlState};

@@ -12,10 +12,12 @@ use super::{
 };
 use leasehold_core::{
     FencedError,
-    error::chain,
-    feed::{
-        destination::Session,
-        topic::{Append, NewRecord},
+    internal::{
+        error::chain,
+        feed::{
+            destination::Session,
+            topic::{Append, NewRecord},
+        },
     },
     resource::Request,
 };

@@ -30,7 +30,7 @@ use super::{
 };
 use leasehold_core::{
     FencedError,
-    feed::{
+    internal::feed::{
         destination::Row,
         topic::{
             DatabaseId, Lag, Log, Look, MAX_TRIM_RECORDS, NewRecord, Offset, Read, Refusal, Shard, Start,

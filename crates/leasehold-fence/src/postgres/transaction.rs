@@ -6,7 +6,7 @@ use super::{
     refused::{Report, not_committed},
     statements::END_SESSION,
 };
-use leasehold_core::{FencedError, feed::destination::Session, resource::Request};
+use leasehold_core::{FencedError, internal::feed::destination::Session, resource::Request};
 use leasehold_postgres_locks::{
     CommitError,
     work::{RELEASE, ROLLBACK_TO, classify_commit_error, is_gone},

@@ -5,7 +5,7 @@
 //! as the pool serves somebody, or its server is away.
 
 use super::outage::ANSWER_TIMEOUT;
-use leasehold_core::{FencedError, Mark, resource::Access, sync::lock};
+use leasehold_core::{FencedError, Mark, internal::sync::lock, resource::Access};
 use std::{
     sync::{Arc, Mutex},
     time::Duration,

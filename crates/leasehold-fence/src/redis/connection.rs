@@ -16,7 +16,7 @@ use ::redis::{
 use leasehold_core::{
     FencedError,
     driver::address::{Host, warn_once},
-    sync::{AbortOnDrop, lock, spawn},
+    internal::sync::{AbortOnDrop, lock, spawn},
 };
 use leasehold_redis::Config;
 use std::{

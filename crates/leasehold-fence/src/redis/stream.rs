@@ -14,7 +14,7 @@ use ::redis::{RedisError, RedisResult, Value, aio::ConnectionLike};
 use leasehold_core::{
     TraceContext,
     feed::{Batch, Gap, Record, Source},
-    sync::lock,
+    internal::sync::lock,
 };
 use offset::{Id, Offset, Summary};
 use packed::{Fields, unpack};

@@ -4,7 +4,7 @@
 //! since the read before it.
 
 use ::redis::{Cmd, PushInfo, PushKind, aio::AsyncPushSender};
-use leasehold_core::sync::lock;
+use leasehold_core::internal::sync::lock;
 use std::{
     collections::HashMap,
     sync::{Arc, Mutex},

@@ -10,9 +10,8 @@ use super::{
 };
 use leasehold_core::{
     FencedError, Writer,
-    feed::topic::DatabaseId,
+    internal::{feed::topic::DatabaseId, sync::lock},
     resource::{Access, Request, Resource},
-    sync::lock,
 };
 use rusqlite::{Connection, ErrorCode, MAIN_DB};
 use std::{fmt::Display, ops::Deref, sync::Arc, thread, time::Duration};

@@ -3,7 +3,7 @@
 use super::{Database, Opened, Transaction};
 use leasehold_core::{
     FencedError,
-    feed::destination::{Destination, Key, Row},
+    internal::feed::destination::{Destination, Key, Row},
 };
 use rusqlite::{Connection, OptionalExtension, params_from_iter};
 use std::time::Duration;

@@ -14,7 +14,7 @@ use super::{
 };
 use leasehold_core::{
     FencedError,
-    feed::{
+    internal::feed::{
         destination::{Destination, Row},
         relay::{Due, Name, Parked, QueueTables, Queues, Round, Status},
         topic::{

@@ -20,7 +20,7 @@ use crate::postgres::{
 };
 use leasehold_core::{
     FencedError,
-    feed::{
+    internal::feed::{
         destination::Session,
         topic::{Append, NewRecord},
     },

@@ -7,7 +7,7 @@ use crate::postgres::{
     outage,
     refused::{Report, advice, parse_fence_refusal, retire_advice},
 };
-use leasehold_core::{FencedError, error::chain};
+use leasehold_core::{FencedError, internal::error::chain};
 use leasehold_postgres_locks::{CommitError, Key, LockError, leaves_in_doubt};
 use sqlx::postgres::{PgDatabaseError, PgSeverity};
 use std::{convert::Infallible, error::Error, time::Duration};

@@ -6,7 +6,7 @@ use super::{
     transaction::{map_commit_error, undo_work},
 };
 use crate::postgres::{outage::MAX_STATEMENT_WAIT, refused::Report, statements::END_SESSION, turns::Loan};
-use leasehold_core::{FencedError, feed::destination::Session, resource::Request};
+use leasehold_core::{FencedError, internal::feed::destination::Session, resource::Request};
 use leasehold_postgres_locks::{
     CommitError,
     work::{RELEASE, ROLLBACK_TO},

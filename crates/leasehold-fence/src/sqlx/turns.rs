@@ -8,7 +8,7 @@ use crate::{
     },
     probe::as_no_answer,
 };
-use leasehold_core::{FencedError, sync::lock};
+use leasehold_core::{FencedError, internal::sync::lock};
 use sqlx::{ConnectOptions, Connection, PgPool};
 use std::{
     collections::BTreeMap,

@@ -2,7 +2,7 @@
 
 use crate::postgres::support::{deadpool, server, url_of, with_roles};
 use leasehold::{LeaseGuard, Node};
-use leasehold_core::feed::relay::Queues;
+use leasehold_core::internal::feed::relay::Queues;
 use leasehold_fence::sqlite;
 use leasehold_testkit::{
     feeds::{assert_contract, assert_same, transcript},

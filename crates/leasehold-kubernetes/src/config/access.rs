@@ -158,7 +158,7 @@ fn trim_token_file(user: &mut AuthInfo) -> Result<(), StoreErrorKind> {
     let text =
         read_file(Path::new(path)).or_else(|problem| refuse(format!("the tokenFile {path} {problem}")))?;
     let token = text.trim();
-    leasehold_core::text::check(token)
+    leasehold_core::internal::text::check(token)
         .or_else(|problem| refuse(format!("the tokenFile {path} {problem}")))?;
     let has_only_token = Path::new(path).metadata().is_ok_and(|file| file.len() == token.len() as u64);
     if !has_only_token {

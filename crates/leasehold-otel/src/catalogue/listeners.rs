@@ -2,7 +2,8 @@
 //!
 //! A listener is the server through which other replicas call this one.
 
-use leasehold::{ReplicaId, store::sync::lock};
+use leasehold::ReplicaId;
+use leasehold_core::internal::sync::lock;
 use opentelemetry::KeyValue;
 use std::{
     collections::HashMap,

@@ -2,7 +2,7 @@
 //! failure and the recovery.
 
 use crate::environment::Signal;
-use leasehold::store::sync::lock;
+use leasehold_core::internal::sync::lock;
 use opentelemetry_sdk::{
     Resource,
     error::OTelSdkResult,

@@ -1,6 +1,6 @@
 //! Limits how many batches of consumers are sampled only because one of their records is.
 
-use leasehold::store::Moment;
+use leasehold_core::Moment;
 use std::time::Duration;
 
 /// A handler may open a span for each record, and the exporter's queue holds 2,048 spans by default.

@@ -9,11 +9,9 @@ use leasehold::{
     feed::{Consumer, Gap, Handler, Record, Source},
     ractor::{Actor, ActorProcessingErr, ActorRef, RpcReplyPort, call},
     resource::{Access, Resource},
-    store::{
-        TraceContext,
-        feed::destination::{Destination, Key, Row},
-    },
+    store::TraceContext,
 };
+use leasehold_core::internal::feed::destination::{Destination, Key, Row};
 use leasehold_fence::sqlite::{Database, Opened, Transaction};
 use leasehold_otel::{Telemetry, opentelemetry_sdk::trace::Sampler};
 use leasehold_testkit::{

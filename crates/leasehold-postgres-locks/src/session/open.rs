@@ -1,7 +1,7 @@
 //! The dedicated connection of a session lock, and the task that drives it.
 
 use crate::{commit::warns_of_no_standby, error_text::said, pooler};
-use leasehold_core::sync::AbortOnDrop;
+use leasehold_core::internal::sync::AbortOnDrop;
 use std::{
     future::poll_fn,
     sync::{

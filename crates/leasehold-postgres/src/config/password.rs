@@ -8,7 +8,7 @@ use super::{
 use leasehold_core::{
     StoreErrorKind,
     driver::address::{Secret, read_file, refuse, warn_once},
-    text,
+    internal::text,
 };
 use std::{
     path::{self, PathBuf},

@@ -3,7 +3,7 @@
 use leasehold_core::{
     StoreErrorKind,
     driver::address::{read_file, refuse},
-    text,
+    internal::text,
 };
 use std::path::{Path, PathBuf};
 

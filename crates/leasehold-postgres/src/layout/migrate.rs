@@ -6,7 +6,7 @@
 
 use super::{grants_sql, identifier, tables_sql};
 use crate::{config::Schema, error::Fault};
-use leasehold_core::{driver::DriverError, format::still_held};
+use leasehold_core::{driver::DriverError, internal::format::still_held};
 use leasehold_fence::postgres as fences;
 use tokio_postgres::{Client, Row};
 

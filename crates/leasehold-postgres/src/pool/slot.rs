@@ -16,11 +16,11 @@ use futures_util::{
 use leasehold_core::{
     StoreErrorKind,
     backoff::Backoff,
-    driver::{
-        DriverError,
+    driver::DriverError,
+    internal::{
         link::{self, is_renewal},
+        sync::lock,
     },
-    sync::lock,
 };
 use std::{
     sync::{Arc, Mutex, Weak},

@@ -1,11 +1,11 @@
-//! The statements for the [head](leasehold_core::driver::head) of a roster.
+//! The statements for the [head](leasehold_core::internal::head) of a roster.
 //!
 //! The *place* of a labelled entry is a text that sorts as the waiters do: its rank, and then the number of
 //! its creation. A *node* is the address and the queue in its label.
 
 use super::{Builder, EQ, Effect, GE, GT, NE, NOW, PLUS, Statement, same_key, set_local};
 use crate::channel::{ADDRESS_DIGITS, WAKE_UP_DIGIT};
-use leasehold_core::driver::head::{FIELD_LEN, LABEL_PREFIX, WAKE_UP_PREFIX};
+use leasehold_core::internal::head::{FIELD_LEN, LABEL_PREFIX, WAKE_UP_PREFIX};
 use tokio_postgres::types::Type;
 
 /// Where the rank begins in a value, and where the node does. SQL counts from 1.

@@ -9,7 +9,7 @@ use crate::{
 };
 use leasehold_core::{
     Acquire, AcquireRequest, FenceChecks, LeaseState, LeaseStore, Messages, Release, ReleaseOptions, Scope,
-    StoreErrorKind, driver::link::as_renewal,
+    StoreErrorKind, internal::link::as_renewal,
 };
 use leasehold_postgres::extension::{Query, Session};
 use leasehold_testkit::{

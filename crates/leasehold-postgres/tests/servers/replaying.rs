@@ -1,6 +1,6 @@
 //! Makes PgBouncer accept the options of a login, and set them in a shared session, as PgDog does.
 
-use leasehold_core::sync::AbortOnDrop;
+use leasehold_core::internal::sync::AbortOnDrop;
 use std::{io, net::SocketAddr};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt, copy_bidirectional},

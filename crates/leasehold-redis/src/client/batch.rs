@@ -4,10 +4,8 @@ use super::{Answer, Client};
 use crate::script::{Combined, Request};
 use leasehold_core::{
     StoreErrorKind,
-    driver::{
-        DriverError,
-        link::{inherit_renewal, is_renewal},
-    },
+    driver::DriverError,
+    internal::link::{inherit_renewal, is_renewal},
 };
 use leasehold_net::Batch;
 use redis::Value;

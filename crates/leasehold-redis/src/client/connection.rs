@@ -7,7 +7,8 @@ use super::{
 use crate::{config::Wait, names::slot, script::Request};
 use leasehold_core::{
     Moment,
-    driver::{DriverError, address::Host, link::Limits},
+    driver::{DriverError, address::Host},
+    internal::link::Limits,
 };
 use redis::{
     Cmd, ErrorKind, FromRedisValue, Pipeline, RedisError, ServerErrorKind, Value, aio::MultiplexedConnection,

@@ -16,7 +16,7 @@
 
 use super::{Client, Connection, RetryHistory};
 use crate::{config::Wait, error::is_connection_lost, script::Request};
-use leasehold_core::{StoreErrorKind, driver::DriverError, sync::lock};
+use leasehold_core::{StoreErrorKind, driver::DriverError, internal::sync::lock};
 use leasehold_net::Dialer;
 use redis::{RedisError, Value};
 use std::sync::Mutex;

@@ -26,13 +26,11 @@ use crate::{
 use confirmation::count_replicas;
 use leasehold_core::{
     BootClock, Clock, Finding, Moment, Severity, StoreErrorKind,
-    driver::{
-        DriverError,
-        address::Host,
+    driver::{DriverError, address::Host, or_doubt},
+    internal::{
         link::{either_ok, first_ok},
-        or_doubt,
+        sync::lock,
     },
-    sync::lock,
 };
 use leasehold_net::Dialer;
 use redis::RedisError;

@@ -9,7 +9,7 @@ use futures_util::future::{FutureExt, join_all};
 use leasehold_core::{
     StoreErrorKind,
     driver::{DriverError, address::Host},
-    sync::lock,
+    internal::sync::lock,
 };
 use leasehold_net::{Dialer, lookup};
 use redis::{

@@ -20,7 +20,8 @@ use crate::{
 use futures_util::future::{FutureExt, Shared};
 use leasehold_core::{
     AttemptId, StoreErrorKind, backoff,
-    driver::{DriverError, link::is_renewal, or_doubt},
+    driver::{DriverError, or_doubt},
+    internal::link::is_renewal,
 };
 use redis::{Pipeline, RedisError, Value, aio::MultiplexedConnection};
 use std::{

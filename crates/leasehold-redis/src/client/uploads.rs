@@ -3,7 +3,7 @@
 //! A server without a script refuses all calls that are in flight. If each of their callers sent the source,
 //! the copies would fill a slow link, and delay the renewals on it.
 
-use leasehold_core::sync::lock;
+use leasehold_core::internal::sync::lock;
 use std::sync::{Arc, Mutex};
 
 /// The hashes of those scripts. Clones share them.

@@ -6,10 +6,8 @@ use crate::script::{HEAD, WAKE};
 use futures_util::future::join_all;
 use leasehold_core::{
     BootClock, Clock,
-    driver::{
-        Collection, DriverError, Key,
-        head::{Cut, Head},
-    },
+    driver::{Collection, DriverError, Key},
+    internal::head::{Cut, Head},
 };
 use redis::Value;
 

@@ -32,8 +32,10 @@ use leasehold_core::{
     Ended, Fence, Finding, Predecessor, ReplicaId, Severity, StoreError, StoreErrorKind, TraceContext, Verb,
     WorkEnd,
     driver::{Collection, Driver, DriverError, Key},
-    format::{not_migrated, still_held},
-    lease::Lease,
+    internal::{
+        format::{not_migrated, still_held},
+        lease::Lease,
+    },
 };
 use percent_encoding::percent_decode_str;
 use std::{collections::BTreeSet, str::from_utf8};

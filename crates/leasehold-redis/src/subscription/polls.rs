@@ -17,7 +17,8 @@ use futures_util::future::join_all;
 use leasehold_core::{
     BoxFuture,
     backoff::{Backoff, now},
-    driver::{DriverError, SessionId, link::backoff},
+    driver::{DriverError, SessionId},
+    internal::link::backoff,
 };
 use redis::FromRedisValue;
 use std::{

@@ -5,7 +5,7 @@ use crate::common::{
 };
 use leasehold_core::{
     Acquire, AcquireRequest, Force, LeaseStore, Note, Predecessor, Release, ReleaseOptions, Renew,
-    StoreErrorKind, forget,
+    StoreErrorKind, internal::forget,
 };
 use leasehold_testkit::redis::{Flavour, Redis, RedisServer};
 use std::time::Duration;

@@ -10,7 +10,7 @@ mod swaps;
 use crate::common::{clock_passes, ends_in, fresh, lease, time};
 use leasehold_core::{
     Acquire, AcquireRequest, Claim, Fence, Force, LeaseName, LeaseRecord, LeaseState, LeaseStore,
-    ManualClock, MemoryStore, Release, Renew, StoreError, StoreErrorKind, timing::MAX_TTL,
+    ManualClock, MemoryStore, Release, Renew, StoreError, StoreErrorKind, internal::timing::MAX_TTL,
 };
 use leasehold_redis::RedisStore;
 use leasehold_testkit::redis::RedisServer;

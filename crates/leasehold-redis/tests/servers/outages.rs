@@ -1,7 +1,7 @@
 //! What every store must outlive (B20, B33). Lost answers are in `wire`.
 
 use crate::common::{open, poll};
-use leasehold_core::{AcquireRequest, LeaseStore, Renew, Renewal, Scope, driver::link::as_renewal};
+use leasehold_core::{AcquireRequest, LeaseStore, Renew, Renewal, Scope, internal::link::as_renewal};
 use leasehold_redis::RedisStore;
 use leasehold_testkit::{
     Proxy,

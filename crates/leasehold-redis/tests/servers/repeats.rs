@@ -6,7 +6,7 @@ use crate::common::{
 };
 use leasehold_core::{
     Acquire, AcquireRequest, LeaseStore, Predecessor, Renew, Renewal, StoreErrorKind,
-    driver::link::as_renewal,
+    internal::link::as_renewal,
 };
 use leasehold_redis::RedisStore;
 use leasehold_testkit::{

@@ -64,7 +64,7 @@ pub(crate) use state::Class;
 use backlog::{CallerId, Start};
 use leasehold_core::{
     LeaseName, StoreError, StoreErrorKind,
-    sync::{lock, spawn_on},
+    internal::sync::{lock, spawn_on},
 };
 use state::{Sent, State, Step, Verdict};
 use std::{

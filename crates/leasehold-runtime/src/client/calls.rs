@@ -2,8 +2,11 @@
 
 use futures_util::{FutureExt, StreamExt, stream::FuturesUnordered};
 use leasehold_core::{
-    BoxFuture, draw_together,
-    sync::{AbortOnDrop, spawn},
+    BoxFuture,
+    internal::{
+        draw_together,
+        sync::{AbortOnDrop, spawn},
+    },
 };
 use std::{
     future::poll_fn,

@@ -1,7 +1,7 @@
 //! Remembers the *floor* of each lease: the highest fencing token that this node has seen.
 
 use crate::observe::origins::MAX_REMEMBERED_LEASES;
-use leasehold_core::{Fence, LeaseName, sync::lock};
+use leasehold_core::{Fence, LeaseName, internal::sync::lock};
 use std::{
     collections::HashMap,
     sync::{Arc, Mutex},

@@ -17,8 +17,7 @@ use leasehold_core::{
     Acquire, AcquireRequest, Admit, Candidacy, Capabilities, Claim, Fence, Inbox, LeaseName, LeaseRecord,
     Mark, Message, NameSet, Release, ReleaseOptions, Renew, Renewal, ReplicaId, Scope, SharedStore,
     StoreError, StoreErrorKind, Verb, Watch, WatchEvent,
-    driver::link::slow_lookup,
-    roster::RosterHead,
+    internal::{link::slow_lookup, roster::RosterHead},
     store::{ShareMode, SharedRecord, Sharers},
 };
 use std::{fmt, future::pending, panic::AssertUnwindSafe, sync::Arc, time::Duration};

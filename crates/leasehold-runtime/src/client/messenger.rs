@@ -31,10 +31,12 @@ use candidacies::{Candidacies, Withdrawal};
 use futures_util::{FutureExt, StreamExt, stream};
 use leasehold_core::{
     AttemptId, Candidacy, LeaseName, LeaseRecord, Message, ReplicaId, Retry, StoreError, Verb,
-    handoff::request,
-    roster::{QueuePrefix, RosterHead, WakeUp},
+    internal::{
+        handoff::request,
+        roster::{QueuePrefix, RosterHead, WakeUp},
+        sync::AbortOnDrop,
+    },
     store::Sharers,
-    sync::AbortOnDrop,
 };
 use permit_wait::PermitWait;
 use ractor::{Actor, ActorProcessingErr, ActorRef};

@@ -3,7 +3,7 @@
 //! During an outage, a request may spend all its time in the queue for admission, or in a driver's pause before
 //! it reconnects. Its timeout says nothing about the store, so it gets the error that other requests have met.
 
-use leasehold_core::{StoreError, StoreErrorKind, causes, sync::lock};
+use leasehold_core::{StoreError, StoreErrorKind, causes, internal::sync::lock};
 use std::{
     sync::{
         Mutex,

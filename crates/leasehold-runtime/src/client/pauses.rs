@@ -3,7 +3,7 @@
 
 use leasehold_core::{
     backoff::{Backoff, doubled},
-    driver::link::backoff,
+    internal::link::backoff,
 };
 use std::{
     sync::{

@@ -41,7 +41,8 @@ use crate::{
 use in_flight::InFlight;
 use lasting_names::LastingNames;
 use leasehold_core::{
-    AttemptId, Clock, LeaseName, LeaseRecord, ReplicaId, StoreError, store::SharedRecord, tenure::Action,
+    AttemptId, Clock, LeaseName, LeaseRecord, ReplicaId, StoreError, internal::tenure::Action,
+    store::SharedRecord,
 };
 use mailbox::{Mailbox, Next};
 use ractor::{Actor, ActorCell, ActorProcessingErr, ActorRef, SpawnErr, SupervisionEvent};

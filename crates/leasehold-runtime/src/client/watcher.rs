@@ -14,7 +14,7 @@ use crate::{
 use holdings::Holdings;
 use leasehold_core::{
     AttemptId, Claim, LeaseName, LeaseRecord, LeaseState, Scope, WatchEvent,
-    sync::{AbortOnDrop, spawn},
+    internal::sync::{AbortOnDrop, spawn},
 };
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 use std::{collections::HashMap, time::Duration};

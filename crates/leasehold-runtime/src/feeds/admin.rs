@@ -59,5 +59,5 @@ mod wait;
 pub use consumer::{ConsumerAdmin, Rewind};
 pub use error::{AdminError, AdminErrorKind};
 pub use feeds::Feeds;
-pub use leasehold_core::feed::offsets::Skip;
+pub use leasehold_core::internal::feed::offsets::Skip;
 pub use status::{Change, ConsumerStatus, PartitionStatus, Stall};

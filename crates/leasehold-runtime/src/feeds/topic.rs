@@ -95,6 +95,6 @@ pub(crate) use subscription::QUIET_READ_INTERVAL;
 
 pub use error::{TopicError, TopicErrorKind};
 pub use handle::{Lag, Monitor, Topic, Topics};
-pub use leasehold_core::feed::topic::Start;
+pub use leasehold_core::internal::feed::topic::Start;
 pub use source::{Event, ShardSource};
 pub use subscription::Subscription;

@@ -10,7 +10,7 @@ use futures_util::{
     FutureExt,
     future::{Shared, select_ok},
 };
-use leasehold_core::{BoxFuture, ReplicaId, sync::lock};
+use leasehold_core::{BoxFuture, ReplicaId, internal::sync::lock};
 use std::{
     collections::HashMap,
     sync::{Arc, Mutex},

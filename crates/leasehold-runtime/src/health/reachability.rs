@@ -18,8 +18,8 @@ use crate::{
 use futures_util::{StreamExt, stream::FuturesUnordered};
 use leasehold_core::{
     BoxFuture, FencedError, Mark, ResourceName, TraceContext,
+    internal::sync::{AbortOnDrop, lock, spawn_on},
     resource::Resource,
-    sync::{AbortOnDrop, lock, spawn_on},
 };
 use std::{
     collections::{BTreeMap, VecDeque},

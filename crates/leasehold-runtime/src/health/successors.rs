@@ -9,10 +9,7 @@ use crate::{
     handoff::Requester,
     support::reply::{Callback, Reply},
 };
-use leasehold_core::{
-    LeaseName, ReplicaId,
-    handoff::{Ask, To},
-};
+use leasehold_core::{LeaseName, ReplicaId, handoff::To, internal::handoff::Ask};
 use std::time::Duration;
 use tokio::{
     sync::oneshot,

@@ -66,12 +66,14 @@ use candidate::{CampaignMsg, Candidate, Condition};
 use flapping::{Changes, Flapping};
 use handoffs::PreferenceCheck;
 use leasehold_core::{
-    Candidacy, EndReason, Fence, LeaseRecord, Message, Moment, Predecessor, ReplicaId,
+    Candidacy, Defeat, EndReason, Fence, LeaseRecord, Message, Moment, Predecessor, ReplicaId,
     backoff::Backoff,
-    campaign::Defeat,
-    driver::link::backoff,
-    handoff::{Ask, Ending, Preference, successor::Readiness},
-    sync::{AbortOnDrop, spawn_on},
+    handoff::{Ending, Preference},
+    internal::{
+        handoff::{Ask, successor::Readiness},
+        link::backoff,
+        sync::{AbortOnDrop, spawn_on},
+    },
 };
 use lifecycle::{Lifecycle, Next};
 use ractor::{Actor, ActorCell, ActorId, ActorProcessingErr, ActorRef, SupervisionEvent};

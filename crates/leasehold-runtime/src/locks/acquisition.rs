@@ -26,9 +26,9 @@ use crate::{
 };
 use campaign_trace::CampaignTrace;
 use leasehold_core::{
-    Acquire, AcquireRequest, AttemptId, Fence, GrantWriter, Granted, Held, LeaseName, Moment, Timing,
-    TraceContext, Writer,
-    campaign::{Action, Campaign, Config, Event, Obstacle, Patience},
+    Acquire, AcquireRequest, AttemptId, Fence, GrantWriter, Granted, Held, LeaseName, Moment, Obstacle,
+    Timing, TraceContext, Writer,
+    internal::campaign::{Action, Campaign, Config, Event, Patience},
 };
 use obstacle_log::ObstacleLog;
 use std::{num::NonZeroU16, sync::Arc, time::Duration};

@@ -7,7 +7,9 @@ use crate::{
     node::{Node, context::Context, error::StartError},
     observe::event::Happening,
 };
-use leasehold_core::{Admit, Fence, FencedError, Mark, Writer, fenced::compare, refusals::ListenerId};
+use leasehold_core::{
+    Admit, Fence, FencedError, Mark, Writer, fenced::compare, internal::refusals::ListenerId,
+};
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 use std::{fmt, marker::PhantomData};
 use tokio::sync::oneshot;

@@ -85,7 +85,7 @@ use crate::{
 use admission::StartFuture;
 use erased::{ErasedHold, ErasedOutput, ErasedWork};
 use holding::WorkSite;
-use leasehold_core::{LeaseName, Moment, campaign::Patience};
+use leasehold_core::{LeaseName, Moment, internal::campaign::Patience};
 use nesting::Nesting;
 use pending::PendingHold;
 use several::{MultiHold, Outcome};

@@ -4,7 +4,7 @@ use crate::{
     locks::holding::holder::Settings,
     node::{context::Context, error::ConfigError, queue::Access},
 };
-use leasehold_core::{LeaseName, Timing, forget};
+use leasehold_core::{LeaseName, Timing, internal::forget};
 use std::time::Duration;
 
 /// The shortest timeout of a release.

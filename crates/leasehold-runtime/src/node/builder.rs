@@ -27,7 +27,7 @@ use crate::{
 };
 use leasehold_core::{
     BootClock, BoxFuture, Clock, NameError, ReplicaId, SharedStore, SystemWallClock, WallClock,
-    sync::spawn_on,
+    internal::sync::spawn_on,
 };
 use ractor::{Actor, ActorCell, ActorProcessingErr};
 use std::{

@@ -4,7 +4,7 @@
 //! shutdown either refuses or waits for.
 
 use crate::{node::stop_plan::StopPlan, term::stopped::Stopped};
-use leasehold_core::sync::lock;
+use leasehold_core::internal::sync::lock;
 use ractor::{ActorCell, ActorId, ActorStatus};
 use std::{
     collections::{HashMap, HashSet},

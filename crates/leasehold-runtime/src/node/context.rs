@@ -29,7 +29,7 @@ use crate::{
 use leasehold_core::{
     Clock, LeaseName, Mark, Moment, ReplicaId, Stale, WallClock,
     fenced::MAX_JUMP,
-    refusals::{Listener, ListenerId},
+    internal::refusals::{Listener, ListenerId},
 };
 use ractor::{ActorCell, ActorId, ActorRef, ActorStatus};
 use std::{

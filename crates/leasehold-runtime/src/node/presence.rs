@@ -51,7 +51,8 @@ use crate::{
     observe::telemetry,
 };
 use leasehold_core::{
-    AttemptId, Candidacy, LeaseName, NameError, ReplicaId, StoreError, name::MAX_NAME_BYTES, sync::spawn_on,
+    AttemptId, Candidacy, LeaseName, NameError, ReplicaId, StoreError,
+    internal::{name::MAX_NAME_BYTES, sync::spawn_on},
 };
 use std::{sync::Arc, time::Duration};
 use tokio::{sync::watch, task::JoinHandle, time::sleep};

@@ -38,7 +38,7 @@ pub(super) struct ShutdownParts {
 pub(super) async fn stop(parts: ShutdownParts, within: Duration) -> Stopped {
     let now = Instant::now();
     // Cap the timeout, so that a huge `within` does not overflow the `Instant`.
-    let deadline = now + within.min(leasehold_core::timing::MAX_TTL);
+    let deadline = now + within.min(leasehold_core::internal::timing::MAX_TTL);
     if parts.is_first {
         // Ignore releases that were unconfirmed before the shutdown: either the lease has expired, or the
         // store client is still retrying the release. A second, concurrent shutdown must not reset the result

@@ -13,7 +13,7 @@
 //! | `hold_until` | 9/10 |
 //! | `work_until` | all of it |
 
-use leasehold_core::timing::MAX_TTL;
+use leasehold_core::internal::timing::MAX_TTL;
 use std::time::Duration;
 use tokio::time::Instant;
 

@@ -1,7 +1,7 @@
 //! The trace of code that has no node, such as the producer of a topic.
 
 use super::spans::{Propagator, Traces};
-use leasehold_core::{TraceContext, sync::lock};
+use leasehold_core::{TraceContext, internal::sync::lock};
 use std::sync::{Mutex, Weak};
 
 /// Those of this process, with the newest last.

@@ -17,7 +17,7 @@
 use super::{cause::error_pattern, subscriber::catch_subscriber_panic};
 use leasehold_core::{
     Claim, Granted, LeaseName, Predecessor, ReplicaId, StoreError,
-    sync::{AbortOnDrop, lock, spawn_on},
+    internal::sync::{AbortOnDrop, lock, spawn_on},
 };
 use std::{
     collections::BTreeMap,

@@ -2,7 +2,7 @@
 //! caller to return an error to. The store's handle sees all of them, so no such task can fail in silence.
 
 use super::subscriber::catch_subscriber_panic;
-use leasehold_core::{LeaseName, StoreError, Verb, sync::lock};
+use leasehold_core::{LeaseName, StoreError, Verb, internal::sync::lock};
 use std::{sync::Mutex, time::Duration};
 use tokio::time::Instant;
 use tracing::warn;

@@ -4,7 +4,7 @@
 //! A *group* spreads a set of leases, its *shards*, over the replicas. An *entity* is a virtual actor whose
 //! state is in a database, and a *turn* is one run of its handler.
 
-use leasehold_core::{LeaseName, ReplicaId, ResourceName, campaign::Obstacle, schedule::Slot};
+use leasehold_core::{LeaseName, Obstacle, ReplicaId, ResourceName, schedule::Slot};
 use std::{
     fmt,
     panic::{AssertUnwindSafe, catch_unwind},

@@ -3,7 +3,7 @@
 //! A *term* is one uninterrupted holding of a lease, identified by its fencing token. This is a best-effort
 //! cache: a map that reaches its limit is simply cleared.
 
-use leasehold_core::{Fence, LeaseName, Moment, Predecessor, TraceContext, sync::lock};
+use leasehold_core::{Fence, LeaseName, Moment, Predecessor, TraceContext, internal::sync::lock};
 use std::{
     collections::{HashMap, VecDeque},
     sync::{Arc, Mutex},

@@ -13,7 +13,7 @@ use crate::observe::{
 };
 use leasehold_core::{
     BootClock, Clock, Moment, Stalls, Timing,
-    sync::{lock, spawn_on},
+    internal::sync::{lock, spawn_on},
 };
 use std::{
     collections::BTreeMap,

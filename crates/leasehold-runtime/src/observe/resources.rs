@@ -8,7 +8,7 @@ use super::{
     telemetry,
 };
 use crate::observe::stored_errors::StoredErrors;
-use leasehold_core::{FencedError, Mark, ReplicaId, causes, sync::lock};
+use leasehold_core::{FencedError, Mark, ReplicaId, causes, internal::sync::lock};
 use std::{
     collections::BTreeMap,
     sync::Mutex,

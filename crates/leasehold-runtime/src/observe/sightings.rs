@@ -1,7 +1,7 @@
 //! Records when a candidate last saw its lease held, and any store outage since. This only feeds the
 //! telemetry of a takeover, and no decision depends on it.
 
-use leasehold_core::{Acquire, Fence, Moment, ReplicaId, StoreError, campaign::Event};
+use leasehold_core::{Acquire, Fence, Moment, ReplicaId, StoreError, internal::campaign::Event};
 use std::time::Duration;
 
 /// How far two readings of the same expiry may differ, because of the store's latency and rounding.

@@ -34,8 +34,8 @@ use super::{
 use leasehold_core::{
     AcquireRequest, Claim, Fence, FencedError, Granted, LeaseName, Mark, Predecessor, Renew, ReplicaId,
     ResourceName, Stale, StoreError, TraceContext,
-    feed::relay::Delivery,
-    handoff::{Ask, HandoffId, Step},
+    handoff::{HandoffId, Step},
+    internal::{feed::relay::Delivery, handoff::Ask},
     schedule::{SlotId, SlotOutcome},
 };
 use std::{fmt, future::poll_fn, ops::Deref, pin::Pin, sync::Arc, time::Duration};

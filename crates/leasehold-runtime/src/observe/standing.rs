@@ -5,7 +5,7 @@
 //! late. The sender never waits for the reader. Instead, it merges consecutive standings of a running term,
 //! and drops the oldest standing when the queue is full.
 
-use leasehold_core::{Fence, Standing, sync::lock};
+use leasehold_core::{Fence, Standing, internal::sync::lock};
 use std::{
     collections::VecDeque,
     sync::{Arc, Mutex, MutexGuard},

@@ -3,7 +3,7 @@
 //! Such a text may contain any secret, and no mask can know them all. Many more people and programs can read
 //! a store than a log. So the store gets a reference to the log and the trace, which have the text.
 
-use leasehold_core::{ReplicaId, TraceContext, name::masked};
+use leasehold_core::{ReplicaId, TraceContext, internal::name::masked};
 use std::sync::Arc;
 
 /// The rule of one node. Every text that the user's code can have worded passes it on its way to the store.

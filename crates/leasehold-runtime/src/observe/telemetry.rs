@@ -8,7 +8,7 @@ use super::{failure::truncate, incidents::Incidents, subscriber::catch_subscribe
 use crate::log_or_count;
 use leasehold_core::{
     Claim, LeaseName, Mark, Message, Release, ReplicaId, Retry, Scope, Stale, StoreError, Timing,
-    feed::destination::Row,
+    internal::feed::destination::Row,
     schedule::{Definition, Slot, SlotOutcome, Timetable},
 };
 use std::{fmt, time::Duration};

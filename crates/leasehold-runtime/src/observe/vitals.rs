@@ -5,7 +5,7 @@
 
 use super::Measurement;
 use leasehold_core::{
-    LeaseName, ReplicaId, ResourceName, Retry, StoreErrorKind, campaign::Obstacle, sync::lock,
+    LeaseName, Obstacle, ReplicaId, ResourceName, Retry, StoreErrorKind, internal::sync::lock,
 };
 use std::{
     collections::{BTreeSet, HashMap, HashSet},

@@ -3,7 +3,7 @@
 use super::reply::Callback;
 use leasehold_core::{
     Moment,
-    sync::{AbortOnDrop, spawn_on},
+    internal::sync::{AbortOnDrop, spawn_on},
 };
 use std::time::Duration;
 use tokio::runtime::Handle;

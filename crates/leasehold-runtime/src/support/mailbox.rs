@@ -2,7 +2,7 @@
 //! at once, and every held lease would keep that memory.
 
 use super::reply::{Callback, Recipient};
-use leasehold_core::sync::lock;
+use leasehold_core::internal::sync::lock;
 use std::{
     collections::VecDeque,
     future::poll_fn,

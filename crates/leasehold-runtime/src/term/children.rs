@@ -23,7 +23,7 @@ use crate::{
     },
 };
 use futures_util::FutureExt;
-use leasehold_core::{BoxFuture, sync::lock};
+use leasehold_core::{BoxFuture, internal::sync::lock};
 use ractor::{Actor, ActorCell, ActorId, ActorRef, ActorRuntime, SpawnErr};
 use std::{
     any::Any,

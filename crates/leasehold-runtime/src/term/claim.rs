@@ -7,7 +7,7 @@
 use crate::{observe::resources::ResourceTelemetry, support::reply::Callback};
 use leasehold_core::{
     GrantWriter, LeaseName, LostCause, Moment, Note, NoteTooLarge, Predecessor, Stale, Store, TraceContext,
-    sync::lock,
+    internal::sync::lock,
 };
 use std::{
     sync::{

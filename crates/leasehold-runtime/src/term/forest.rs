@@ -17,7 +17,7 @@ pub(crate) use root::{Role, Root};
 use crate::observe::event::WorkerOutcome;
 use budget::BudgetShare;
 use descendants::Descendants;
-use leasehold_core::sync::{AbortOnDrop, lock, spawn_on};
+use leasehold_core::internal::sync::{AbortOnDrop, lock, spawn_on};
 use ractor::{ActorCell, ActorId};
 use std::{
     collections::{BTreeSet, HashMap},

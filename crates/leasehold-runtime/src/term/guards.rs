@@ -1,7 +1,7 @@
 //! Counts the guards of a term. Code under a guard cannot be ended, so the term has to wait for it.
 
 use crate::health::unfit::Unfit;
-use leasehold_core::sync::lock;
+use leasehold_core::internal::sync::lock;
 use std::sync::Mutex;
 use tokio::sync::{Notify, watch};
 

@@ -4,7 +4,7 @@
 //! that request. A service receives these two first, so that it can drain its calls before the actor stops.
 
 use super::notice::Notice;
-use leasehold_core::sync::lock;
+use leasehold_core::internal::sync::lock;
 use ractor::ActorCell;
 use std::{
     any::Any,

@@ -9,7 +9,7 @@ use crate::{
     health::{reachability::Monitors, unfit::Check},
     support::reply::Callback,
 };
-use leasehold_core::{LeaseName, TraceContext, WorkEnd, sync::lock};
+use leasehold_core::{LeaseName, TraceContext, WorkEnd, internal::sync::lock};
 use std::{
     any::{Any, type_name},
     sync::{

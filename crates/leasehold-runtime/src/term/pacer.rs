@@ -8,7 +8,7 @@
 
 mod pause;
 
-use leasehold_core::{BootClock, Clock, sync::lock};
+use leasehold_core::{BootClock, Clock, internal::sync::lock};
 use std::{
     future::poll_fn,
     pin::{Pin, pin},

@@ -6,7 +6,7 @@
 //! until the worker checks for a request again, which shows that it continues.
 
 use super::notice::Notice;
-use leasehold_core::sync::lock;
+use leasehold_core::internal::sync::lock;
 use ractor::RpcReplyPort;
 use std::{
     pin::pin,

@@ -18,7 +18,7 @@ use crate::health::reachability::{ConsumerMonitor, Monitor, Probe};
 use entry::Kind;
 use leasehold_core::{
     FencedError, Mark,
-    feed::destination::Destination,
+    internal::feed::destination::Destination,
     resource::{Access, Keeping, Resource},
 };
 use link::Link;

@@ -1,6 +1,6 @@
 //! How a node or an election ended.
 
-use leasehold_core::sync::lock;
+use leasehold_core::internal::sync::lock;
 use std::sync::{Arc, Mutex};
 
 /// How a node or an election ended. Outcomes are ordered from best to worst.

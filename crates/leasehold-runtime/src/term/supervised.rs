@@ -25,7 +25,7 @@ use crate::{
     support::{reply::Callback, supervision::error_text},
 };
 use futures_util::FutureExt;
-use leasehold_core::sync::lock;
+use leasehold_core::internal::sync::lock;
 use ractor::{Actor, ActorCell, ActorProcessingErr, ActorRef, ActorRuntime, ActorStatus, SupervisionEvent};
 use std::{
     any::Any,

@@ -16,7 +16,7 @@ use super::{
     supervised::EndRecord,
 };
 use crate::{health::reachability::Monitors, support::reply::Recipient};
-use leasehold_core::{Clock, WorkEnd, sync::lock};
+use leasehold_core::{Clock, WorkEnd, internal::sync::lock};
 use std::sync::{
     Arc, Mutex, OnceLock,
     atomic::{AtomicBool, Ordering},

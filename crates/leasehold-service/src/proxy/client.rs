@@ -17,11 +17,9 @@ use crate::{
 };
 use futures_util::{StreamExt, stream::FuturesUnordered};
 use leasehold::{
-    Fence, Leader, LeaseName, Node, ReplicaId, StoreHandle,
-    extension::Instruments,
-    presence::Address,
-    store::{AttemptId, sync::AbortOnDrop},
+    Fence, Leader, LeaseName, Node, ReplicaId, StoreHandle, extension::Instruments, presence::Address,
 };
+use leasehold_core::{AttemptId, internal::sync::AbortOnDrop};
 use std::{
     collections::HashMap,
     sync::{

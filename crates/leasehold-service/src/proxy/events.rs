@@ -19,7 +19,7 @@ use crate::{
 use bytes::Bytes;
 use futures_util::stream::{BoxStream, StreamExt, pending, poll_fn, unfold};
 use hyper::body::{Frame, Incoming};
-use leasehold::store::sync::AbortOnDrop;
+use leasehold_core::internal::sync::AbortOnDrop;
 use std::{
     collections::VecDeque,
     sync::{Arc, Mutex},

@@ -12,10 +12,11 @@ use crate::{
 use leasehold::{
     Fence, Leader, LeaseName, ReplicaId, Subscription,
     shards::{Layout, ShardsError},
-    store::{
-        EndReason, LeaseRecord, NameSet, Scope, StoreError, WatchEvent, WorkFailure, backoff::Backoff,
-        driver::link, sync::AbortOnDrop,
-    },
+};
+use leasehold_core::{
+    EndReason, LeaseRecord, NameSet, Scope, StoreError, WatchEvent,
+    backoff::Backoff,
+    internal::{WorkFailure, link, sync::AbortOnDrop},
 };
 use std::{
     collections::HashMap,

@@ -33,10 +33,8 @@ use http::{
     uri::PathAndQuery,
 };
 use hyper::body::Incoming;
-use leasehold::{
-    LeaseName,
-    store::{AttemptId, error::chain},
-};
+use leasehold::LeaseName;
+use leasehold_core::{AttemptId, internal::error::chain};
 use std::{future::pending, sync::Arc, time::Duration};
 use tokio::time::{Instant, sleep};
 use tonic::{

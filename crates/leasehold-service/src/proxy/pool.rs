@@ -23,9 +23,9 @@ use bytes::Bytes;
 use http::{Request, Uri, header::CONTENT_TYPE};
 use hyper::client::conn::http2::{self, SendRequest};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
-use leasehold::store::{
+use leasehold_core::{
     AttemptId,
-    sync::{AbortOnDrop, spawn_on},
+    internal::sync::{AbortOnDrop, spawn_on},
 };
 use std::{
     convert::Infallible,

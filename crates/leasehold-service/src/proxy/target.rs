@@ -19,10 +19,8 @@ use crate::{
     method::Descriptor,
     wire::ProbeMode,
 };
-use leasehold::{
-    Fence, Leader, LeaseName,
-    store::{TraceContext, sync::AbortOnDrop},
-};
+use leasehold::{Fence, Leader, LeaseName};
+use leasehold_core::{TraceContext, internal::sync::AbortOnDrop};
 use std::{convert::Infallible, sync::Arc, time::Duration};
 use tokio::{
     sync::{Notify, Semaphore, watch},

@@ -33,8 +33,8 @@ use leasehold::{
     extension::{self, Intercepted, StopRequest, StopTree},
     ractor::ActorCell,
     shards::Layout,
-    store::{EndReason, Grant, TraceContext},
 };
+use leasehold_core::{EndReason, Grant, TraceContext};
 use std::{
     panic::{AssertUnwindSafe, catch_unwind},
     sync::{

@@ -18,7 +18,7 @@ use crate::{
 };
 use bytes::{Buf, BufMut, Bytes};
 use hyper::body::{Body, Frame, Incoming};
-use leasehold::store::TraceContext;
+use leasehold_core::TraceContext;
 use std::{
     convert::Infallible,
     pin::Pin,

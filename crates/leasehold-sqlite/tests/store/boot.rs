@@ -6,7 +6,7 @@ use crate::support::{
 };
 use leasehold_core::{
     Acquire, AcquireRequest, Clock, EndReason, LeaseState, LeaseStore, ManualClock, Messages, Moment,
-    Release, ReleaseOptions, Renew, Roster, timing::MAX_TTL,
+    Release, ReleaseOptions, Renew, Roster, internal::timing::MAX_TTL,
 };
 use leasehold_sqlite::{Config, SqliteStore};
 use leasehold_testkit::steps::{candidacy, message};

@@ -2,7 +2,7 @@
 
 use super::{TestResource, topic::Stored};
 use crate::{lock, log::LOG};
-use leasehold::store::feed::destination::{Key, Row};
+use leasehold_core::internal::feed::destination::{Key, Row};
 use std::{collections::HashMap, fmt, sync::atomic::Ordering::Relaxed};
 
 /// The data of a [`TestResource`] at one moment, as a standby has it that receives nothing more.

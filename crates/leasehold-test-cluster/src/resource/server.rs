@@ -10,12 +10,10 @@ use crate::{
     lock,
     log::LOG,
 };
-use leasehold::{
-    Fence, FencedError, Mark,
-    store::{
-        feed::destination::{Key, Row},
-        fenced::compare,
-    },
+use leasehold::{Fence, FencedError, Mark};
+use leasehold_core::{
+    fenced::compare,
+    internal::feed::destination::{Key, Row},
 };
 use leasehold_entity::extension::{Carries, Failure, Fate, Request, Verb};
 use rand::{RngExt, SeedableRng, rngs::StdRng};

@@ -10,18 +10,15 @@ use crate::{
     lock,
     log::LOG,
 };
-use leasehold::{
-    FencedError,
-    store::feed::{
-        destination::{Destination, Key, Row},
-        offsets::Skip,
-        relay::QueueTables,
-        topic::{
-            Append, DatabaseId, Entry, Lag, Log, Look, NewRecord, Offset, Read, Shard, Start, StoredRecord,
-            Tables, random_id, time_of,
-        },
+use leasehold::{FencedError, topic::Event};
+use leasehold_core::internal::feed::{
+    destination::{Destination, Key, Row},
+    offsets::Skip,
+    relay::QueueTables,
+    topic::{
+        Append, DatabaseId, Entry, Lag, Log, Look, NewRecord, Offset, Read, Shard, Start, StoredRecord,
+        Tables, random_id, time_of,
     },
-    topic::Event,
 };
 use queues::KeyQueues;
 use std::{

@@ -2,10 +2,8 @@
 
 use super::{OpenedResource, TestResource, topic::View};
 use crate::lock;
-use leasehold::{
-    FencedError,
-    store::feed::destination::{Destination, Key, Row, UNDECIDED},
-};
+use leasehold::FencedError;
+use leasehold_core::internal::feed::destination::{Destination, Key, Row, UNDECIDED};
 use std::{fmt, sync::atomic::Ordering::Relaxed, time::Duration};
 
 type Write<T> = Box<dyn FnOnce(&mut T) + Send>;

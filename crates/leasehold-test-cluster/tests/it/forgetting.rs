@@ -11,8 +11,9 @@ use crate::{MS, SECOND, seeds};
 use futures_util::future::join_all;
 use leasehold::{
     BoxError, Fence, Node, Term, TokioClock,
-    store::{Predecessor, driver::Collection, sync::lock},
+    store::{Predecessor, driver::Collection},
 };
+use leasehold_core::internal::sync::lock;
 use leasehold_test_cluster::{Cluster, run};
 use link::{Server, Tokens};
 use rand::{RngExt, SeedableRng, rngs::StdRng};

@@ -6,7 +6,7 @@ use super::subject::{Subject, resource};
 use crate::fixtures::{lease, won};
 use futures_util::TryStreamExt;
 use leasehold_core::{
-    AcquireRequest, Admit, Claim, Note, Predecessor, ReleaseOptions, StoreErrorKind, forget,
+    AcquireRequest, Admit, Claim, Note, Predecessor, ReleaseOptions, StoreErrorKind, internal::forget,
     listing::PruneOptions, store::ShareMode,
 };
 use std::time::Duration;

@@ -5,7 +5,7 @@ use super::{acquire::trace, subject::Subject};
 use crate::fixtures::replica;
 use leasehold_core::{
     Inbox, Message, StoreErrorKind,
-    message::{MAX_MESSAGE_AGE, MAX_MESSAGE_BYTES, MAX_MESSAGES},
+    internal::message::{MAX_MESSAGE_AGE, MAX_MESSAGE_BYTES, MAX_MESSAGES},
 };
 use std::collections::BTreeSet;
 

@@ -10,7 +10,7 @@ use super::{acquire::trace, subject::Subject};
 use crate::fixtures::{lease, replica, won};
 use leasehold_core::{
     AcquireRequest, Claim, EndReason, Ended, Force, LeaseState, Note, Predecessor, Release, ReleaseOptions,
-    StoreErrorKind, WorkEnd, WorkFailure,
+    StoreErrorKind, WorkEnd, internal::WorkFailure,
 };
 
 /// The longest reason that a forced release accepts.

@@ -4,7 +4,9 @@ use super::subject::{Subject, expect_held};
 use crate::fixtures::{lease, won};
 use futures_util::{TryStreamExt, future::join};
 use leasehold_core::{
-    Acquire, AcquireRequest, LeaseStore, StoreErrorKind, forget, listing::PruneOptions, semaphore,
+    Acquire, AcquireRequest, LeaseStore, StoreErrorKind,
+    internal::{forget, semaphore},
+    listing::PruneOptions,
     store::ShareMode,
 };
 use std::{num::NonZeroU16, time::Duration};

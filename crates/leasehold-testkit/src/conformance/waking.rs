@@ -6,7 +6,7 @@ use super::subject::{Subject, candidacy};
 use crate::{fixtures::lease, steps::poll};
 use leasehold_core::{
     AttemptId, Candidacy, LeaseName, SharedStore,
-    roster::{QueuePrefix, RosterHead, Tail, WakeUp, WakeUps},
+    internal::roster::{QueuePrefix, RosterHead, Tail, WakeUp, WakeUps},
 };
 use rand::{RngExt, SeedableRng, rngs::StdRng, seq::IndexedRandom};
 use std::{cmp::Reverse, collections::BTreeSet};

@@ -3,7 +3,7 @@
 //! A [`Verb`] is a kind of request, such as acquire or renew.
 
 use super::Fault;
-use leasehold_core::{Acquire, Verb, sync::lock};
+use leasehold_core::{Acquire, Verb, internal::sync::lock};
 use rand::{RngExt, SeedableRng, rngs::StdRng};
 use std::{
     collections::{HashMap, VecDeque},

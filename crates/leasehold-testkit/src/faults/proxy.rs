@@ -8,7 +8,7 @@ mod settings;
 pub use framing::Framing;
 pub use settings::Direction;
 
-use leasehold_core::sync::lock;
+use leasehold_core::internal::sync::lock;
 use settings::{Counts, ReplyFault, Settings, Trigger};
 use std::{
     io,

@@ -7,9 +7,11 @@ use leasehold_core::{
     Force, GateGuard, Inbox, LeaseName, LeaseRecord, LeaseStore, Message, Messages, NameSet, Release,
     ReleaseOptions, Renew, Renewal, ReplicaId, ResourceName, Roster, Scope, SharedStore, StoreError,
     StoreErrorKind, Verb, Watch,
-    roster::{RosterHead, WakeUps},
+    internal::{
+        roster::{RosterHead, WakeUps},
+        sync::{lock, spawn},
+    },
     store::{ShareMode, SharedRecord, Sharers},
-    sync::{lock, spawn},
 };
 use std::{
     sync::{Arc, Mutex},
@@ -139,10 +141,10 @@ impl FaultyStore {
             }
             Fault::Straggle(delay) => {
                 let delay = *delay;
-                let forget_after = leasehold_core::forget::time();
+                let forget_after = leasehold_core::internal::forget::time();
                 spawn(async move {
                     tokio::time::sleep(delay).await;
-                    leasehold_core::forget::after(forget_after, straggler).await;
+                    leasehold_core::internal::forget::after(forget_after, straggler).await;
                 });
                 on_failure(Failure::Unknown(new_error(StoreErrorKind::TimedOut(Duration::ZERO))))
             }

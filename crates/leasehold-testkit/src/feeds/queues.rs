@@ -1,7 +1,7 @@
 //! The cases for the queues of relays.
 
 use super::subject::{HOUR, Subject, failure, names, sorted_names, success};
-use leasehold_core::feed::{
+use leasehold_core::internal::feed::{
     destination::Row,
     relay::{Delivery, Outcome, Queues, Round},
     topic::{MAX_VALUE_BYTES, Refusal, Start, random_id},

@@ -3,7 +3,7 @@
 use super::subject::{HOUR, Subject, describe, failure, sorted_names, success};
 use leasehold_core::{
     FencedError,
-    feed::{
+    internal::feed::{
         destination::{PAUSED, Row},
         relay::{Delivery, Queues, Round},
         topic::{Offset, Read, Shard, Start, Subscriber},

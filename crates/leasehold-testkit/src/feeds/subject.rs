@@ -2,7 +2,7 @@
 
 use leasehold_core::{
     FencedError, TraceContext,
-    feed::{
+    internal::feed::{
         destination::{Key, Row},
         offsets::Edit,
         relay::{Delivery, Due, Failure, Outcome, Queues, Round},

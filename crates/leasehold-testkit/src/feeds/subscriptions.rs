@@ -1,7 +1,7 @@
 //! The cases for records, subscriptions and offsets.
 
 use super::subject::{HOUR, Subject, after, describe};
-use leasehold_core::feed::{
+use leasehold_core::internal::feed::{
     destination::Row,
     offsets::{Edit, Skip},
     relay::Queues,

@@ -9,7 +9,7 @@ use super::{
     rules,
     selector::Selector,
 };
-use leasehold_core::{AttemptId, SystemWallClock, WallClock, sync::lock};
+use leasehold_core::{AttemptId, SystemWallClock, WallClock, internal::sync::lock};
 use serde_json::{Value, json};
 use std::{
     collections::BTreeMap,

@@ -13,7 +13,7 @@ use axum::{
     http::{HeaderMap, Method, StatusCode, Uri, header::AUTHORIZATION},
     response::{IntoResponse, Response},
 };
-use leasehold_core::sync::lock;
+use leasehold_core::internal::sync::lock;
 use serde_json::{Value, json};
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -2,7 +2,7 @@
 
 use super::sandbox::{DIR, HOSTS_FILE, append_command, run, use_name_server};
 use crate::{needs, process::Process, server::User, steps::blocking_eventually};
-use leasehold_core::sync::lock;
+use leasehold_core::internal::sync::lock;
 use rustix::process::{Pid, Signal, kill_process};
 use std::{
     collections::BTreeMap,

@@ -3,7 +3,7 @@
 //! A background thread moves the bytes from a non-blocking pipe into a buffer that only grows. Each [`Lines`]
 //! is a cursor into that buffer, and can wait for more from either a thread or an async task.
 
-use leasehold_core::{BootClock, Clock, sync::lock};
+use leasehold_core::{BootClock, Clock, internal::sync::lock};
 use rustix::{
     event::{PollFd, PollFlags, poll},
     io::{Errno, ioctl_fionbio, read},

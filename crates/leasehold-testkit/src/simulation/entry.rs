@@ -5,7 +5,7 @@ use leasehold_core::{
     Acquire, AcquireRequest, Claim, LeaseName, LeaseRecord, Moment, Note, Release, ReleaseOptions, Renew,
     Renewal, ReplicaId, StoreError, StoreErrorKind, Verb, bounds,
     driver::{Attachment, Liveness},
-    lease::{Decision, Lease},
+    internal::lease::{Decision, Lease},
 };
 use std::sync::Arc;
 

@@ -8,10 +8,13 @@
 use super::{clock::SkewedClock, store::Answer};
 use leasehold_core::{
     AcquireRequest, AttemptId, Claim, Fence, LeaseRecord, Moment, ReleaseOptions, ReplicaId,
-    campaign::Campaign,
-    handoff::{HandoffId, HandoffMessage, Successor},
-    tenure::Tenure,
-    term_end::TermEnd,
+    handoff::HandoffId,
+    internal::{
+        campaign::Campaign,
+        handoff::{HandoffMessage, Successor},
+        tenure::Tenure,
+        term_end::TermEnd,
+    },
 };
 use std::collections::BTreeMap;
 

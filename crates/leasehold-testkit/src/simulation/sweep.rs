@@ -2,7 +2,7 @@
 
 use super::{Failure, Mutant, run};
 use crate::history::Traffic;
-use leasehold_core::sync::lock;
+use leasehold_core::internal::sync::lock;
 use std::{
     ops::Range,
     sync::{

@@ -17,7 +17,7 @@ use super::{
     store::{Answer, Request, Store},
 };
 use crate::history::{Event, What};
-use leasehold_core::{Claim, LeaseName, LeaseState, Moment, ReplicaId, handoff::Successor};
+use leasehold_core::{Claim, LeaseName, LeaseState, Moment, ReplicaId, internal::handoff::Successor};
 use std::{collections::BTreeMap, time::Duration};
 
 /// The fencing token of history events that belong to no term.

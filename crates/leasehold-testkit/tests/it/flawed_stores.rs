@@ -5,8 +5,8 @@ use leasehold_core::{
     Fence, FenceChecks, Finding, Force, GateGuard, Inbox, LeaseName, LeaseRecord, LeaseState, LeaseStore,
     ManualClock, MemoryStore, Message, Messages, Release, ReleaseOptions, Renew, Renewal, ReplicaId,
     ResourceName, Roster, Scope, StoreError, StoreErrorKind, Watch, WatchEvent,
+    internal::timing::MIN_TTL,
     schedule::{Ledger, Ledgers, NamedLedgers, StoredLedger, WriteLedger},
-    timing::MIN_TTL,
 };
 use leasehold_testkit::conformance::{CASES, Passing, RealTime, Subject, run, run_all};
 use std::{

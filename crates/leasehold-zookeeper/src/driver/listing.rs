@@ -8,7 +8,8 @@ use crate::{change, entry::StoredEntry, error::driver_error, nodes};
 use futures_util::{StreamExt, future::try_join_all, stream};
 use leasehold_core::{
     StoreErrorKind,
-    driver::{Collection, Condition, DriverError, Key, Listed, Selection, Swap, path},
+    driver::{Collection, Condition, DriverError, Key, Listed, Selection, Swap},
+    internal::path,
 };
 use zookeeper_client::Error;
 

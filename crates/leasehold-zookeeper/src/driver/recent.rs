@@ -7,8 +7,8 @@
 use crate::entry::StoredEntry;
 use leasehold_core::{
     BootClock, Clock, Moment,
-    driver::{Attachment, Collection, Entry, Key, Liveness, Swap, Write, link::is_renewal},
-    sync::lock,
+    driver::{Attachment, Collection, Entry, Key, Liveness, Swap, Write},
+    internal::{link::is_renewal, sync::lock},
 };
 use std::{collections::HashMap, sync::Mutex, time::Duration};
 use zookeeper_client::Stat;

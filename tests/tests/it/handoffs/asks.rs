@@ -1,7 +1,7 @@
 //! Requests for a handoff, by message from another process.
 
 use crate::handoffs::scene::{Scene, WITHIN};
-use leasehold::store::handoff::request::{News, Outcome};
+use leasehold_core::internal::handoff::request::{News, Outcome};
 use leasehold_tests::{Order, Replica, What};
 use std::time::Duration;
 

@@ -1,7 +1,7 @@
 //! One side is killed, paused or cut off from the store at each step of a handoff, or the store restarts (I4, I7, I8).
 
 use crate::handoffs::scene::{Scene, WITHIN};
-use leasehold::store::handoff::request::Outcome;
+use leasehold_core::internal::handoff::request::Outcome;
 use leasehold_testkit::{Proxy, faults::Direction, steps::blocking_poll};
 use leasehold_tests::{Casting, Order, Replica, Site, What};
 use std::time::Duration;

@@ -1,6 +1,6 @@
 //! Replicas that lead one after the other, and the checks of their history.
 
-use leasehold::store::handoff::request::Outcome;
+use leasehold_core::internal::handoff::request::Outcome;
 use leasehold_testkit::{
     history::{What as Happened, safety},
     steps::blocking_eventually,

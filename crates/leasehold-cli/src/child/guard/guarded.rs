@@ -7,7 +7,7 @@ use super::{
     super::{Reaper, family::Family},
     Guard,
 };
-use leasehold::store::{Moment, sync::lock};
+use leasehold_core::{Moment, internal::sync::lock};
 use std::{
     path::{Path, PathBuf},
     sync::{Arc, Mutex},

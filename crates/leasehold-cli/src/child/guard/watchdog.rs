@@ -4,7 +4,7 @@
 //! input. The family is also killed if the parent dies. The [`guard`](super) module has the protocol.
 
 use super::super::family::{Family, FamilyId};
-use leasehold::store::{BootClock, Clock, Moment};
+use leasehold_core::{BootClock, Clock, Moment};
 use nix::sys::signal::SigSet;
 use rustix::{
     event::{PollFd, PollFlags, Timespec, poll},

@@ -9,7 +9,8 @@ use crate::{
     },
 };
 use futures_util::{StreamExt, stream};
-use leasehold::{StoreHandle, store::Verb};
+use leasehold::StoreHandle;
+use leasehold_core::Verb;
 
 /// How long before a job's removal a file may be written, and still be part of the same deploy, in seconds.
 const DEPLOY_SECS: i64 = 24 * 3_600;

@@ -20,8 +20,8 @@ use crate::{
 use leasehold::{
     LeaseName,
     schedule::{Slot, Timetable},
-    store::{Timing, name::has_password},
 };
+use leasehold_core::{Timing, internal::name::has_password};
 use sha2::{Digest, Sha256};
 use std::{collections::HashMap, sync::Arc};
 
@@ -132,7 +132,7 @@ impl<'a> Reader<'a> {
     pub(super) fn read(&mut self, source: &Source) {
         self.file = FileState { path: source.path.as_str().into(), ..FileState::default() };
         let first_problem = self.problems.len();
-        let (content, is_malformed) = leasehold_core::text::decode(&source.bytes);
+        let (content, is_malformed) = leasehold_core::internal::text::decode(&source.bytes);
         let end_of_line = if content.contains('\n') { '\n' } else { '\r' };
         for text in content.split(end_of_line) {
             self.file.line += 1;

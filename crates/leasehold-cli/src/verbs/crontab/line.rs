@@ -1,7 +1,6 @@
 //! The grammar of one line of a crontab.
 
-use leasehold::store::schedule::Timetable;
-use leasehold_core::text;
+use leasehold_core::{internal::text, schedule::Timetable};
 
 /// One parsed line of a crontab.
 pub(super) enum CrontabLine<'a> {

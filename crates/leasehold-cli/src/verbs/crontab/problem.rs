@@ -1,6 +1,6 @@
 //! Warnings and errors found while parsing a crontab.
 
-use leasehold::store::name::masked;
+use leasehold_core::internal::name::masked;
 use std::sync::Arc;
 
 #[derive(Clone, Copy, PartialEq)]

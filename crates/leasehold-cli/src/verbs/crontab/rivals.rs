@@ -17,10 +17,8 @@
 use super::{file::Job, problem::Problem};
 use crate::verbs::scheduled::{CONCURRENT_REQUESTS, ask_patiently};
 use futures_util::{StreamExt, stream};
-use leasehold::{
-    LeaseName, ReplicaId, StoreHandle,
-    store::{AttemptId, Candidacy, Verb},
-};
+use leasehold::{LeaseName, ReplicaId, StoreHandle};
+use leasehold_core::{AttemptId, Candidacy, Verb};
 use sha2::{Digest, Sha256};
 use std::{collections::HashSet, fmt, os::unix::ffi::OsStrExt, path, time::Duration};
 use tokio::{sync::watch, task::JoinHandle, time::timeout};

@@ -3,12 +3,10 @@
 
 use crate::{exit::Exit, session::Session};
 use futures_util::StreamExt;
-use leasehold::{
-    LeaseName,
-    store::{
-        Acquire, AcquireRequest, AttemptId, Release, ReleaseOptions, StoreError, TraceContext, Verb,
-        listing::PruneOptions,
-    },
+use leasehold::LeaseName;
+use leasehold_core::{
+    Acquire, AcquireRequest, AttemptId, Release, ReleaseOptions, StoreError, TraceContext, Verb,
+    listing::PruneOptions,
 };
 use std::time::Duration;
 

@@ -2,7 +2,7 @@
 
 use super::{finding_json, finding_text, layout};
 use crate::{exit::Exit, say};
-use leasehold::store::Finding;
+use leasehold_core::Finding;
 use leasehold_entity::extension::admin::Admin;
 use serde_json::{Value, json};
 

@@ -5,7 +5,7 @@ use crate::{
     feeds::{Consumer, Error, FeedDatabase, Remedy, text::Commands},
     session,
 };
-use leasehold::store::{Finding, Severity};
+use leasehold_core::{Finding, Severity};
 use serde_json::{Value, json};
 use std::time::Duration;
 use tokio::time::timeout;

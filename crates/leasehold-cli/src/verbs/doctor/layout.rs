@@ -7,7 +7,7 @@
 //! another database.
 
 use crate::{cli::Common, exit::Exit, say, session};
-use leasehold::store::{Finding, Severity, StoreError, Verb, name::masked_address};
+use leasehold_core::{Finding, Severity, StoreError, Verb, internal::name::masked_address};
 use leasehold_entity::{Storage, extension::admin};
 use leasehold_fence::postgres as fences;
 use leasehold_postgres::{
@@ -42,7 +42,7 @@ const OLDEST_SNAPSHOT_SQL: &str = "SELECT holder, age(id) FROM (
 
 /// Returns whether `url` is the address of a PostgreSQL server.
 pub(super) fn is_postgres(url: &str) -> bool {
-    leasehold::store::driver::address::clean(url).is_ok_and(|url| url.starts_with("postgres"))
+    leasehold_core::driver::address::clean(url).is_ok_and(|url| url.starts_with("postgres"))
 }
 
 /// Runs `--migrate`: creates the store's tables, or upgrades them to the current layout.

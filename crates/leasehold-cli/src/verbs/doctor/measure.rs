@@ -2,10 +2,8 @@
 //! clock.
 
 use crate::{exit::Exit, session::Session};
-use leasehold::{
-    LeaseName,
-    store::{AttemptId, BootClock, Candidacy, Clock, Stalls, Verb},
-};
+use leasehold::LeaseName;
+use leasehold_core::{AttemptId, BootClock, Candidacy, Clock, Stalls, Verb};
 use std::time::Duration;
 use tokio::time::sleep;
 

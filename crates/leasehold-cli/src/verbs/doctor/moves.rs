@@ -5,7 +5,7 @@ use crate::{
     feeds::{FeedDatabase, SEQUENCE_IS_BEHIND},
     session,
 };
-use leasehold::store::{Finding, Severity};
+use leasehold_core::{Finding, Severity};
 use serde_json::{Value, json};
 use std::time::Duration;
 use tokio::time::timeout;

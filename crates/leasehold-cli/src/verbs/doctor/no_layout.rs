@@ -1,7 +1,7 @@
 //! Stubs for the PostgreSQL part of `doctor`, used when the `postgres` feature is disabled.
 
 use crate::{cli::Common, exit::Exit, say};
-use leasehold::store::Finding;
+use leasehold_core::Finding;
 
 /// Always returns `None`, because this check applies only to PostgreSQL.
 pub(super) async fn check_old_snapshots(_url: &str, _affected_work: &str) -> Option<Finding> {

@@ -8,7 +8,7 @@ use crate::{
     say,
 };
 use leasehold::admin::{Change, Rewind};
-use leasehold_core::feed::{destination::Key, topic::Shard};
+use leasehold_core::internal::feed::{destination::Key, topic::Shard};
 use serde_json::{Value, json};
 
 /// Prints one line for each change, and a remark on standard error if there is none, or if a further step is needed.

@@ -1,13 +1,8 @@
 //! The result of `leasehold handoff`, which asks the leader of a lease to pass it to a successor.
 
 use crate::exit::Exit;
-use leasehold::{
-    Predecessor,
-    store::{
-        Claim, LeaseRecord,
-        handoff::{To, request::News},
-    },
-};
+use leasehold::Predecessor;
+use leasehold_core::{Claim, LeaseRecord, handoff::To, internal::handoff::request::News};
 use serde::Serialize;
 
 /// The last line of `--json`.

@@ -3,10 +3,8 @@
 //! A *handoff* is a planned change of leader. The old leader reports each step in a [`News`] message.
 
 use crate::escape;
-use leasehold::{
-    LeaseName, ReplicaId,
-    store::{handoff::request::News, name::masked},
-};
+use leasehold::{LeaseName, ReplicaId};
+use leasehold_core::internal::{handoff::request::News, name::masked};
 
 /// Masks passwords in the successor's id and in the reason, because any client of the store may have sent them.
 pub(in crate::verbs) fn without_passwords(mut news: News) -> News {

@@ -15,10 +15,8 @@ use crate::{
         status::{json, runs::Schedule, table},
     },
 };
-use leasehold::{
-    schedule::{FailedAttempt, PastRun, Slot, SlotOutcome},
-    store::schedule::{Ledger, OpenRun},
-};
+use leasehold::schedule::{FailedAttempt, PastRun, Slot, SlotOutcome};
+use leasehold_core::schedule::{Ledger, OpenRun};
 use serde::Serialize;
 
 const HEADINGS: [&str; 6] = ["SLOT", "OUTCOME", "ATTEMPTS", "REPLICA", "ENDED", "WHY"];

@@ -22,8 +22,8 @@ use crate::{
 use leasehold::{
     LeaseName,
     schedule::{PastRun, Slot, SlotOutcome},
-    store::schedule::Ledger,
 };
+use leasehold_core::schedule::Ledger;
 use serde::Serialize;
 use std::{
     collections::HashMap,
@@ -147,7 +147,7 @@ pub(crate) fn state(schedule: &Schedule, now: Slot) -> &'static str {
 pub(crate) fn cells(schedule: &Schedule, now: Slot) -> [String; HEADINGS.len()] {
     let Schedule { name, ledger, .. } = schedule;
     [
-        escape::line(&leasehold::store::name::masked(name.as_str())),
+        escape::line(&leasehold_core::internal::name::masked(name.as_str())),
         state(schedule, now).to_owned(),
         escape::line(&ledger.definition.timetable.to_string()),
         next_cell(ledger, now),

@@ -17,10 +17,8 @@ use crate::{
     session::{Session, report_store_error},
     verbs::progress::Progress,
 };
-use leasehold::{
-    LeaseName,
-    store::{LeaseRecord, driver::PAGE, listing::Rosters},
-};
+use leasehold::LeaseName;
+use leasehold_core::{LeaseRecord, driver::PAGE, listing::Rosters};
 use std::collections::BTreeMap;
 
 /// Sorts the listed leases into plain leases, groups and semaphores.

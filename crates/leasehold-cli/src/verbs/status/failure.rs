@@ -1,12 +1,9 @@
 //! The failure of a lease's last term, as `status` and the console show it.
 
-use crate::events::ms;
-use crate::table::format_millis;
+use crate::{events::ms, table::format_millis};
 use jiff::Timestamp;
-use leasehold::{
-    Fence,
-    store::{LeaseRecord, LeaseState, name::masked},
-};
+use leasehold::Fence;
+use leasehold_core::{LeaseRecord, LeaseState, internal::name::masked};
 use serde::Serialize;
 use std::time::Duration;
 

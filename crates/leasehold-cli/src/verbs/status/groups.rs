@@ -17,8 +17,8 @@ use leasehold::{
     extension::{PublishedLoads, Suspects},
     presence::{QuarantineCause, Share},
     shards::Layout,
-    store::{AttemptId, Candidacy, LeaseRecord, LeaseState, name::masked},
 };
+use leasehold_core::{AttemptId, Candidacy, LeaseRecord, LeaseState, internal::name::masked};
 use serde::Serialize;
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -10,10 +10,9 @@ use crate::{
     say,
     session::{Session, report_store_error},
 };
-use leasehold::{
-    LeaseName, Semaphore, SharedStore,
-    shards::MAX_SHARDS,
-    store::{LeaseRecord, StoreError, StoreErrorKind, Verb, name::masked, schedule::Ledger},
+use leasehold::{LeaseName, Semaphore, SharedStore, shards::MAX_SHARDS};
+use leasehold_core::{
+    LeaseRecord, StoreError, StoreErrorKind, Verb, internal::name::masked, schedule::Ledger,
 };
 use std::fmt::{self, Display};
 

@@ -6,7 +6,7 @@ use crate::{
     say::{self, Unwritten},
     session::report_store_error,
 };
-use leasehold::store::StoreError;
+use leasehold_core::StoreError;
 use std::io::IsTerminal;
 use tokio::task::{JoinHandle, spawn_blocking};
 

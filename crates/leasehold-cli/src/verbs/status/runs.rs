@@ -4,13 +4,10 @@
 //! over. Until then, only the run's lease shows that its holder is gone.
 
 use futures_util::future::join_all;
-use leasehold::{
-    LeaseName, ReplicaId, SharedStore,
-    schedule::Slot,
-    store::{
-        LeaseRecord, StoreError,
-        schedule::{Ledger, OpenRun},
-    },
+use leasehold::{LeaseName, ReplicaId, SharedStore, schedule::Slot};
+use leasehold_core::{
+    LeaseRecord, StoreError,
+    schedule::{Ledger, OpenRun},
 };
 
 const MAX_CONCURRENT_READS: usize = 32;

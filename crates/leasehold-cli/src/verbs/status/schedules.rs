@@ -7,7 +7,7 @@ use super::{
     table::{self, none},
 };
 use crate::verbs::timetable::now;
-use leasehold::store::schedule::Slot;
+use leasehold_core::schedule::Slot;
 use serde::Serialize;
 
 /// One schedule as `--json` shows it. [`Slot`] also serves as a plain timestamp, and is written in RFC 3339.

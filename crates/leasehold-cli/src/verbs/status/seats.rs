@@ -5,10 +5,8 @@
 
 use super::Row;
 use futures_util::future::try_join_all;
-use leasehold::{
-    SharedStore,
-    store::{Claim, StoreError},
-};
+use leasehold::SharedStore;
+use leasehold_core::{Claim, StoreError};
 use serde::Serialize;
 
 const MAX_CONCURRENT_READS: usize = 32;

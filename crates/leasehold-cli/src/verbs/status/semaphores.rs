@@ -6,10 +6,8 @@ use super::{
     Waiter,
     table::{self, format_millis, none},
 };
-use leasehold::{
-    LeaseName,
-    store::{Candidacy, LeaseRecord, name::masked},
-};
+use leasehold::LeaseName;
+use leasehold_core::{Candidacy, LeaseRecord, internal::name::masked};
 use serde::Serialize;
 
 /// One semaphore as `--json` shows it. The limit is omitted, because the store does not record it.

@@ -4,7 +4,7 @@ use super::sources::{Problem, Sources};
 use crate::{escape, verbs::status::table};
 use axum::http::StatusCode;
 use jiff::Timestamp;
-use leasehold::store::name::masked;
+use leasehold_core::internal::name::masked;
 use maud::{DOCTYPE, Html, html};
 
 /// The length at which an error or a value in a table cell is truncated.

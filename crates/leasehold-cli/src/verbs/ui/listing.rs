@@ -17,11 +17,8 @@ use crate::verbs::status::{
     named, seats, semaphores,
 };
 use futures_util::StreamExt;
-use leasehold::{
-    LeaseName, SharedStore, StoreHandle,
-    shards::MAX_SHARDS,
-    store::{LeaseRecord, StoreError, StoreErrorKind, driver::PAGE},
-};
+use leasehold::{LeaseName, SharedStore, StoreHandle, shards::MAX_SHARDS};
+use leasehold_core::{LeaseRecord, StoreError, StoreErrorKind, driver::PAGE};
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,

@@ -1,7 +1,7 @@
 //! The colours of replicas. A replica keeps its colour while others come and go, so that a shard's cell
 //! changes colour only when the shard moves.
 
-use leasehold::store::sync::lock;
+use leasehold_core::internal::sync::lock;
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Mutex,

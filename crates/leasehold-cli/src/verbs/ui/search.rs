@@ -9,7 +9,8 @@ use super::{
 };
 use crate::verbs::status::groups::Group;
 use futures_util::StreamExt;
-use leasehold::{SharedStore, store::sync::lock};
+use leasehold::SharedStore;
+use leasehold_core::internal::sync::lock;
 use std::{
     collections::{BTreeMap, BinaryHeap},
     sync::{Arc, Mutex},

@@ -7,14 +7,11 @@ use crate::{
     feeds::{self, FeedDatabase},
     session,
 };
-use leasehold::{
-    SharedStore,
-    store::{
-        StoreError, StoreErrorKind,
-        driver::address::{MAX_PATIENCE, normalize},
-        name::masked_address,
-        sync::lock,
-    },
+use leasehold::SharedStore;
+use leasehold_core::{
+    StoreError, StoreErrorKind,
+    driver::address::{MAX_PATIENCE, normalize},
+    internal::{name::masked_address, sync::lock},
 };
 use leasehold_entity::extension::admin::{self, Admin};
 use std::{sync::Arc, time::Duration};

@@ -1,10 +1,8 @@
 //! Ranks leases and groups by how much they need attention, so that a list that is cut keeps what matters.
 
 use crate::verbs::status::{failure::Failure, groups::Group};
-use leasehold::{
-    Fence, LeaseName,
-    store::{LeaseRecord, LeaseState},
-};
+use leasehold::{Fence, LeaseName};
+use leasehold_core::{LeaseRecord, LeaseState};
 use std::collections::BTreeMap;
 
 /// How many places of a list are reserved for each urgency. Otherwise, many locks whose holders died long ago

@@ -4,14 +4,12 @@
 //! each leader to send them as messages to an inbox in the store.
 
 use crate::{config, say, session::Session};
-use leasehold::{
-    Fence, LeaseName, ReplicaId, StoreHandle,
-    store::{
-        Inbox, LeaseRecord,
-        handoff::{
-            follow,
-            request::{self, News},
-        },
+use leasehold::{Fence, LeaseName, ReplicaId, StoreHandle};
+use leasehold_core::{
+    Inbox, LeaseRecord,
+    internal::handoff::{
+        follow,
+        request::{self, News},
     },
 };
 use std::collections::BTreeMap;

@@ -5,10 +5,8 @@
 
 use crate::events::{self, Event, Past};
 use jiff::Timestamp;
-use leasehold::{
-    Fence, Predecessor, ReplicaId,
-    store::{LeaseRecord, LeaseState},
-};
+use leasehold::{Fence, Predecessor, ReplicaId};
+use leasehold_core::{LeaseRecord, LeaseState};
 
 /// Remembers the last state of one lease, so that only changes are printed.
 #[derive(Debug, Default)]

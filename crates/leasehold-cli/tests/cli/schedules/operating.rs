@@ -5,7 +5,7 @@ use crate::{
     launch::{JOB, Running, Store, eventually, exits, in_shell, leasehold, output},
     pty::Pty,
 };
-use leasehold::store::schedule::{Definition, Ledger, Missed, Overlap, Promise, Timetable, WriteLedger};
+use leasehold_core::schedule::{Definition, Ledger, Missed, Overlap, Promise, Timetable, WriteLedger};
 use rustix::process::Signal;
 use serde_json::Value;
 use std::fs;

@@ -35,7 +35,6 @@ const SLOW_WARM_UP: Duration = Duration::from_secs(1);
 pub(crate) const REPORT_EVERY: Duration = Duration::from_secs(2);
 
 /// How far a candidate has come in a handoff.
-#[doc(hidden)]
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Readiness {
     /// The candidate is still warming up, and the leader's worker still runs.

@@ -38,7 +38,6 @@ const MAX_ATTEMPTS: usize = 3;
 const RETRY_AFTER: Duration = Duration::from_millis(100);
 
 /// The time limits of a departing leader's search.
-#[doc(hidden)]
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct SearchLimits {
     /// The part of the request's `within` that the search may take. With zero, no candidate is asked.

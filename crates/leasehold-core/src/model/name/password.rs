@@ -51,7 +51,6 @@ pub fn masked(text: &str) -> Cow<'_, str> {
 
 /// Like [`masked`], for one line of a longer text. A connection string may span lines, so a lone `password=`
 /// is enough to mask the rest of the line.
-#[doc(hidden)]
 #[must_use]
 pub fn masked_line(line: &str) -> Cow<'_, str> {
     const ASSIGNMENT: &str = "password=";
@@ -70,7 +69,6 @@ pub fn masked_line(line: &str) -> Cow<'_, str> {
 ///
 /// Everything between the first colon after `://` and the last `@` counts as the password. This may hide too
 /// much, but never shows part of a password that has a slash or an `@`.
-#[doc(hidden)]
 #[must_use]
 pub fn masked_address(text: &str) -> Cow<'_, str> {
     let address = text.trim_end().to_ascii_lowercase();

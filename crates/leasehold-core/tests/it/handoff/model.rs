@@ -13,7 +13,7 @@ mod store;
 mod world;
 
 use bounds::{Bounds, Kind, Mutation};
-use leasehold_core::handoff::{Otherwise, To};
+use leasehold_core::{handoff::To, internal::handoff::Otherwise};
 use stateright::{Checker, HasDiscoveries, Model};
 
 /// Explores the whole space, or until a rule is broken, if one is to be.

@@ -2,8 +2,7 @@
 
 use crate::common::{lease, replica};
 use leasehold_core::{
-    AttemptId, Candidacy, Moment, ReplicaId,
-    handoff::{Preference, preference::Preferring},
+    AttemptId, Candidacy, Moment, ReplicaId, handoff::Preference, internal::handoff::preference::Preferring,
 };
 use std::time::Duration;
 

@@ -3,8 +3,11 @@
 use super::{ask, id, message};
 use crate::common::{MS, at, fence, lease, replica};
 use leasehold_core::{
-    handoff::{HandoffId, HandoffMessage, MessageKind, Otherwise, Plan, Step, To},
-    term_end::{Action, Event, Phase, SearchLimits, TermEnd},
+    handoff::{HandoffId, Step, To},
+    internal::{
+        handoff::{HandoffMessage, MessageKind, Otherwise, Plan},
+        term_end::{Action, Event, Phase, SearchLimits, TermEnd},
+    },
 };
 use std::time::Duration;
 

@@ -4,7 +4,7 @@ use super::{PROPOSE, id, message};
 use crate::common::{MS, at, fence, holding, lease, record, replica};
 use leasehold_core::{
     LeaseState,
-    handoff::{
+    internal::handoff::{
         HandoffMessage, MessageKind, Successor,
         successor::{Action, Event, Readiness},
     },

@@ -4,8 +4,11 @@ use super::{ask, each as all, id, message, plan};
 use crate::common::{MS, at, fence, lease, replica};
 use leasehold_core::{
     Fence, NotHolder, Release, ReplicaId, StoreError, StoreErrorKind, Verb,
-    handoff::{Ending, Kept, MessageKind, Otherwise, Plan, Refusal, Step, To, Vacated},
-    term_end::{Action, Event, Phase, TermEnd},
+    handoff::{Ending, Kept, Refusal, Step, To, Vacated},
+    internal::{
+        handoff::{MessageKind, Otherwise, Plan},
+        term_end::{Action, Event, Phase, TermEnd},
+    },
 };
 use std::time::Duration;
 

@@ -4,8 +4,9 @@ use super::{PROPOSE, message};
 use crate::common::{fence, lease, replica};
 use leasehold_core::{
     Message, TraceContext,
-    handoff::{
-        HandoffId, HandoffMessage, MessageKind, To,
+    handoff::{HandoffId, To},
+    internal::handoff::{
+        HandoffMessage, MessageKind,
         request::{self, News, Outcome, Request},
         wire::{MAX_BODY_BYTES, MAX_REMAINING, MAX_WHY_BYTES, Unreadable, decode, encode},
     },

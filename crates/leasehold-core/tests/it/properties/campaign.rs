@@ -6,8 +6,8 @@ use super::{
 };
 use crate::common::{ME, MS, granted, holding, record, replica};
 use leasehold_core::{
-    Acquire, Fence, LeaseState, Moment, Retry, StoreError, StoreErrorKind, Timing, Verb,
-    campaign::{Action, Campaign, Config, Defeat, Event, Patience},
+    Acquire, Defeat, Fence, LeaseState, Moment, Retry, StoreError, StoreErrorKind, Timing, Verb,
+    internal::campaign::{Action, Campaign, Config, Event, Patience},
 };
 use proptest::{prelude::*, test_runner::TestCaseError};
 use std::time::Duration;

@@ -4,7 +4,7 @@ use super::world::held;
 use crate::common::{MS, granted, holding, record, replica};
 use leasehold_core::{
     Acquire, Fence, LeaseRecord, LeaseState, Moment, Timing,
-    campaign::{Action, Campaign, Config, Event, Patience},
+    internal::campaign::{Action, Campaign, Config, Event, Patience},
 };
 use std::{collections::BTreeMap, time::Duration};
 

@@ -6,9 +6,8 @@ use super::{
 };
 use crate::common::MS;
 use leasehold_core::{
-    Fence, Moment, NotHolder, Stale, Standing, StoreError, StoreErrorKind, Timing, Verb,
-    standing::LostCause,
-    tenure::{Action, Answer, Event, Tenure},
+    Fence, LostCause, Moment, NotHolder, Stale, Standing, StoreError, StoreErrorKind, Timing, Verb,
+    internal::tenure::{Action, Answer, Event, Tenure},
 };
 use proptest::{prelude::*, test_runner::TestCaseError};
 use std::time::Duration;

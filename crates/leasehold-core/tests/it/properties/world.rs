@@ -1,7 +1,9 @@
 //! Generates inputs for the state machines: pauses, and the answers and records of a store.
 
 use crate::common::{ME, MS, granted, holding, record, replica};
-use leasehold_core::{Acquire, Fence, Held, LeaseState, StoreError, StoreErrorKind, Verb, campaign::Event};
+use leasehold_core::{
+    Acquire, Fence, Held, LeaseState, StoreError, StoreErrorKind, Verb, internal::campaign::Event,
+};
 use proptest::prelude::*;
 use std::time::Duration;
 

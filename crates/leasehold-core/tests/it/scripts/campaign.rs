@@ -17,8 +17,8 @@ use super::{
 };
 use crate::common::{self, ME, MS, granted, holding, replica};
 use leasehold_core::{
-    Acquire, Held, LeaseRecord, LeaseState, Moment, Timing, Verb,
-    campaign::{Action, Campaign, Config, Defeat, Event, Obstacle, Patience},
+    Acquire, Defeat, Held, LeaseRecord, LeaseState, Moment, Obstacle, Timing, Verb,
+    internal::campaign::{Action, Campaign, Config, Event, Patience},
 };
 use std::fmt::Write;
 

@@ -1,6 +1,6 @@
 //! Times, errors and standings as the scripts spell them.
 
-use leasehold_core::{Moment, Standing, StoreError, StoreErrorKind, standing::JeopardyCause};
+use leasehold_core::{JeopardyCause, Moment, Standing, StoreError, StoreErrorKind};
 use std::{fmt::Write, time::Duration};
 
 /// The 0 of every script: far from the clock's origin, as on a machine that has been up for a while.

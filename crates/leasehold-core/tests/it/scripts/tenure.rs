@@ -17,7 +17,7 @@ use super::{
 use crate::common::MS;
 use leasehold_core::{
     Fence, Moment, NotHolder, Stale, Timing, Verb,
-    tenure::{Action, Answer, Event, Tenure},
+    internal::tenure::{Action, Answer, Event, Tenure},
 };
 
 #[derive(Default)]

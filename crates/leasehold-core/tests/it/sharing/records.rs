@@ -6,7 +6,7 @@ use futures_util::FutureExt;
 use leasehold_core::{
     Acquire, DriverStore, LeaseStore, MemoryStore, Renew,
     driver::{Condition, Driver, Key, Swap},
-    roster::Barrier,
+    internal::roster::Barrier,
     store::ShareMode,
 };
 use std::pin::pin;

@@ -2,7 +2,7 @@
 //! host may differ by any amount.
 
 use crate::lock;
-use leasehold::store::{SystemWallClock, WallClock};
+use leasehold_core::{SystemWallClock, WallClock};
 use std::{sync::Mutex, time::SystemTime};
 use tokio::time::Instant;
 

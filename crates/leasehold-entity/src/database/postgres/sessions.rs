@@ -1,7 +1,7 @@
 //! Lets the open sessions stand in for one that cannot log in, as on a server that is full, or behind a proxy
 //! that drains.
 
-use leasehold::store::{StoreError, StoreErrorKind, driver::link::first_ok};
+use leasehold_core::{StoreError, StoreErrorKind, internal::link::first_ok};
 use leasehold_postgres::{
     Config,
     extension::{self, Failure, Query},

@@ -2,7 +2,8 @@
 //! in ids and numbers have the same cause.
 
 use super::Work;
-use leasehold::{extension::error_pattern, store::format::checksum};
+use leasehold::extension::error_pattern;
+use leasehold_core::internal::format::checksum;
 
 /// A stored error is cut after 500 bytes, at a place that depends on the length of its ids. So only its
 /// beginning is compared.

@@ -2,7 +2,7 @@
 
 use super::{Admin, Error, Result, read_error};
 use crate::database::{self, waits};
-use leasehold::store::{
+use leasehold_core::{
     Finding,
     Severity::{self, Danger, Warning},
 };

@@ -24,7 +24,7 @@ use crate::{
     },
     shard::{PageRequest, PageTicket, Suspect, Suspects, TaskPlace},
 };
-use leasehold::store::AttemptId;
+use leasehold_core::AttemptId;
 use leasehold_service::Reason;
 use std::{pin::pin, sync::Arc, time::Duration};
 use tokio::sync::oneshot;

@@ -18,7 +18,7 @@ use crate::{
     shard::{Step, Suspect},
 };
 use bytes::Bytes;
-use leasehold::store::{backoff::Backoff, driver::link::backoff};
+use leasehold_core::{backoff::Backoff, internal::link::backoff};
 use leasehold_service::Reason;
 use std::{sync::atomic::Ordering::Relaxed, time::Duration};
 use tokio::time::sleep;

@@ -17,7 +17,7 @@ use crate::{
     shard::Settings,
 };
 use bytes::Bytes;
-use leasehold::store::AttemptId;
+use leasehold_core::AttemptId;
 use leasehold_service::{
     Reason,
     extension::{Attempt, Header},

@@ -58,7 +58,7 @@ impl TakeoverPolicy {
         let since_unfit = self.last_unfit.map_or(Duration::MAX, |at| at.elapsed());
         if has_kind {
             if self.state == State::LostByFault {
-                self.backoff = leasehold::store::backoff::doubled(self.backoff, 1, MAX_BACKOFF);
+                self.backoff = leasehold_core::backoff::doubled(self.backoff, 1, MAX_BACKOFF);
             }
             self.state = State::Serving;
         } else if self.state == State::Serving {

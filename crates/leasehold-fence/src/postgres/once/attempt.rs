@@ -11,7 +11,7 @@
 //! A higher token proves that the earlier attempt is over, so no time limit has to be guessed. The slot is
 //! not part of the place, because the row locks of an earlier slot would keep out the next one too.
 
-use leasehold_core::schedule::{CurrentRun, SlotId};
+use leasehold_core::{internal::CurrentRun, schedule::SlotId};
 use std::fmt::Write;
 
 /// Two select-list items that take the locks of the place `$4` and the token `$5`, unless those are NULL.

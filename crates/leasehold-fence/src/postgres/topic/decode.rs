@@ -3,7 +3,7 @@
 use crate::postgres::client::{TextRow, parse, unexpected};
 use leasehold_core::{
     FencedError,
-    feed::topic::{Lag, Look, Offset, Read, StoredRecord, decode_trace},
+    internal::feed::topic::{Lag, Look, Offset, Read, StoredRecord, decode_trace},
 };
 use std::time::{Duration, UNIX_EPOCH};
 

@@ -1,7 +1,7 @@
 //! The tables and functions of topics and their relays, and the rights to use them.
 
 use crate::postgres::{objects::Objects, progress::unless};
-use leasehold_core::feed::{
+use leasehold_core::internal::feed::{
     destination::PAUSED,
     relay::{CLAIM_RENEWAL, CLAIM_TIME, MAX_COUNTED_ROWS, MAX_ERROR_BYTES, MAX_ROUND_BYTES},
     topic::{

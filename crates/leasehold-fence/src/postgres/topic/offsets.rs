@@ -14,7 +14,7 @@ use crate::postgres::{
 };
 use leasehold_core::{
     FencedError,
-    feed::{
+    internal::feed::{
         destination::{Key, Row},
         offsets::{Edit, HiddenRows, Locked, MAX_LISTED_SKIPS, Offsets, Skip, StoredRow},
     },

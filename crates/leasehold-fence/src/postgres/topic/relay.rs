@@ -18,7 +18,7 @@ use crate::postgres::{
 };
 use leasehold_core::{
     FencedError,
-    feed::{
+    internal::feed::{
         relay::{Delivery, Due, Failure, Outcome, Parked, Queues, Round, Status},
         topic::{Subscriber, decode_trace},
     },

@@ -1,7 +1,7 @@
 //! What a reader remembers when it has reached the end of its stream.
 
 use crate::redis::tracking::Hint;
-use leasehold_core::sync::lock;
+use leasehold_core::internal::sync::lock;
 use std::{sync::Mutex, time::Duration};
 use tokio::time::Instant;
 

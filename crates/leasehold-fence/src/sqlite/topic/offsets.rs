@@ -4,7 +4,7 @@ use super::tables::File;
 use crate::sqlite::Database;
 use leasehold_core::{
     FencedError,
-    feed::{
+    internal::feed::{
         destination::{Key, Row, UNDECIDED},
         offsets::{Edit, Locked, MAX_LISTED_SKIPS, Offsets, Skip, StoredRow},
         topic::{Tables, time_of},

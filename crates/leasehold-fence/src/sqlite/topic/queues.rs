@@ -4,7 +4,7 @@ use super::tables::{File, decode_record, signed};
 use crate::sqlite::marks::map_sqlite_error;
 use leasehold_core::{
     FencedError,
-    feed::{
+    internal::feed::{
         relay::{Claim, First, MAX_COUNTED_ROWS, Name, QueueTables, Search},
         topic::{StoredRecord, encode_trace},
     },

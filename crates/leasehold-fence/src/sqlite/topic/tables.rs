@@ -3,7 +3,7 @@
 use crate::sqlite::marks::{map_commit_error, map_sqlite_error};
 use leasehold_core::{
     FencedError,
-    feed::{
+    internal::feed::{
         destination::{Key, Row},
         topic::{
             Entry, NewRecord, Offset, Shard, StoredRecord, Tables, decode_trace, encode_trace, random_id,

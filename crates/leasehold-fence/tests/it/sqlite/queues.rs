@@ -5,7 +5,7 @@ use leasehold::{
     FencedError, LeaseGuard,
     topic::{Start, Topics},
 };
-use leasehold_core::feed::{
+use leasehold_core::internal::feed::{
     destination::{Destination, Row},
     relay::{Delivery, Due, Failure, MAX_COUNTED_ROWS, Outcome, Queues, Round, Status},
     topic::{Log, Shard},

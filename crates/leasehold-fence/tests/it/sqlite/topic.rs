@@ -7,7 +7,7 @@ use leasehold::{
     shards::Shards,
     topic::{Event, Start, Topic, TopicErrorKind, Topics},
 };
-use leasehold_core::feed::topic::{Log, MAX_READ_NUMBERS, Offset, Shard};
+use leasehold_core::internal::feed::topic::{Log, MAX_READ_NUMBERS, Offset, Shard};
 use leasehold_fence::sqlite::{Database, Transaction};
 use leasehold_testkit::steps::{PATIENCE, TTL, eventually, until_answer, within};
 use rusqlite::Connection;

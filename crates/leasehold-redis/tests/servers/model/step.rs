@@ -4,7 +4,7 @@ use crate::common::replica;
 use leasehold_core::{
     AcquireRequest, AttemptId, Claim, Fence, LeaseName, Note, ReleaseOptions, Renewal, ReplicaId,
     TraceContext, WorkEnd,
-    timing::{MAX_TTL, MIN_TTL},
+    internal::timing::{MAX_TTL, MIN_TTL},
 };
 use std::time::Duration;
 

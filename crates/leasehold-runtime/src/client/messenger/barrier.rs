@@ -7,7 +7,11 @@
 //! only delays new sharers until the next renewal.
 
 use crate::client::handle::StoreHandle;
-use leasehold_core::{LeaseName, ReplicaId, StoreError, roster::Barrier, store::Sharers, sync::lock};
+use leasehold_core::{
+    LeaseName, ReplicaId, StoreError,
+    internal::{roster::Barrier, sync::lock},
+    store::Sharers,
+};
 use std::{
     collections::HashMap,
     sync::{Arc, Mutex},

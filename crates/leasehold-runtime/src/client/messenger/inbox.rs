@@ -4,7 +4,7 @@ use super::MessengerMsg;
 use crate::{client::handle::StoreHandle, observe::telemetry};
 use leasehold_core::{
     NameSet, ReplicaId,
-    sync::{AbortOnDrop, spawn},
+    internal::sync::{AbortOnDrop, spawn},
 };
 use ractor::ActorRef;
 use std::time::Duration;

@@ -2,7 +2,7 @@
 
 use super::MessengerMsg;
 use crate::client::admission::{Admission, Class, Permit};
-use leasehold_core::sync::{AbortOnDrop, spawn};
+use leasehold_core::internal::sync::{AbortOnDrop, spawn};
 use ractor::ActorRef;
 use std::sync::Arc;
 

@@ -4,8 +4,10 @@ use super::MessengerMsg;
 use crate::{client::handle::StoreHandle, observe::telemetry, support::reply::Callback};
 use leasehold_core::{
     AttemptId, Verb,
-    roster::{QueuePrefix, WakeUp},
-    sync::{AbortOnDrop, spawn},
+    internal::{
+        roster::{QueuePrefix, WakeUp},
+        sync::{AbortOnDrop, spawn},
+    },
 };
 use ractor::ActorRef;
 use std::{collections::BTreeMap, time::Duration};

@@ -10,7 +10,8 @@ use crate::{
 };
 use futures_util::future::{OptionFuture, join};
 use leasehold_core::{
-    Acquire, AcquireRequest, Fence, Granted, Moment, Renew, Renewal, TraceContext, forget, semaphore,
+    Acquire, AcquireRequest, Fence, Granted, Moment, Renew, Renewal, TraceContext,
+    internal::{forget, semaphore},
     store::ShareMode,
 };
 use std::{num::NonZeroU16, pin::pin, sync::Arc, time::Duration};

@@ -25,7 +25,7 @@ use crate::{
 };
 use leasehold_core::{
     Acquire, AttemptId, LeaseName, LeaseRecord, ReplicaId, StoreError, StoreErrorKind, Verb,
-    driver::link::as_renewal, store::SharedRecord,
+    internal::link::as_renewal, store::SharedRecord,
 };
 use ractor::ActorRef;
 use std::{collections::HashMap, sync::Arc, time::Duration};

@@ -1,6 +1,6 @@
 //! Warns once if a node has created many names that stay in the store for ever.
 
-use leasehold_core::{Acquire, Predecessor, forget::MANY_NAMES};
+use leasehold_core::{Acquire, Predecessor, internal::forget::MANY_NAMES};
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 /// How many names the holds of a node have created without `forget_after`.

@@ -7,7 +7,7 @@
 //! handled too late, so these are [`Urgent`], and go first.
 
 use super::{StoreClientMsg, tenure_id::TenureId};
-use leasehold_core::{Moment, Renew, sync::lock};
+use leasehold_core::{Moment, Renew, internal::sync::lock};
 use ractor::{ActorRef, ActorStatus};
 use std::{
     collections::VecDeque,

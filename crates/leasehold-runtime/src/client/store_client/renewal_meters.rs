@@ -2,7 +2,7 @@
 //! delays no renewal.
 
 use crate::observe::measurement::{Measurement, Meters};
-use leasehold_core::{LeaseName, sync::lock};
+use leasehold_core::{LeaseName, internal::sync::lock};
 use std::{
     sync::{Arc, Mutex},
     time::Duration,

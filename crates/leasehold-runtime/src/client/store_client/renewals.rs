@@ -20,7 +20,7 @@ use crate::{
 };
 use leasehold_core::{
     Clock, Grant, Moment, Renew, Renewal, Standing, Timing,
-    tenure::{Action, Answer, Event, Tenure},
+    internal::tenure::{Action, Answer, Event, Tenure},
 };
 use std::{
     collections::{BTreeMap, HashMap},

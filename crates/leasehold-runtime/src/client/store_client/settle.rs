@@ -9,7 +9,7 @@ use super::{
 use crate::{client::admission::Class, observe::telemetry, support::seed};
 use leasehold_core::{
     Acquire, AcquireRequest, AttemptId, Claim, Fence, LeaseName, LeaseRecord, LeaseState, Release,
-    ReleaseOptions, ReplicaId, Retry, StoreError, TraceContext, Verb, backoff::Backoff, forget,
+    ReleaseOptions, ReplicaId, Retry, StoreError, TraceContext, Verb, backoff::Backoff, internal::forget,
 };
 use std::time::Duration;
 use tokio::time::{Instant, sleep};

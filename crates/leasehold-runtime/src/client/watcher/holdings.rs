@@ -5,7 +5,9 @@
 
 use super::{WatcherMsg, listen};
 use crate::{client::handle::StoreHandle, support::reply::Callback};
-use leasehold_core::{AttemptId, Claim, Fence, LeaseName, LeaseRecord, NameSet, Scope, sync::AbortOnDrop};
+use leasehold_core::{
+    AttemptId, Claim, Fence, LeaseName, LeaseRecord, NameSet, Scope, internal::sync::AbortOnDrop,
+};
 use ractor::ActorRef;
 use std::collections::HashMap;
 

@@ -16,11 +16,13 @@ use crate::{
     },
     observe::event::wall_clock,
 };
-use leasehold_core::FencedError;
-use leasehold_core::feed::{
-    destination::{Cause, Key, OLDEST, Row},
-    offsets::{Edit, Skip, StoredRow},
-    topic::{Offset, RELAY_PREFIX, Refusal, Shard, Subscriber},
+use leasehold_core::{
+    FencedError,
+    internal::feed::{
+        destination::{Cause, Key, OLDEST, Row},
+        offsets::{Edit, Skip, StoredRow},
+        topic::{Offset, RELAY_PREFIX, Refusal, Shard, Subscriber},
+    },
 };
 use std::{
     fmt,

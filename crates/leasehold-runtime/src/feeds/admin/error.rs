@@ -4,7 +4,7 @@ use crate::{
     feeds::topic::{TopicError, TopicErrorKind},
     observe::resources::cause_of,
 };
-use leasehold_core::{FencedError, feed::offsets::HiddenRows};
+use leasehold_core::{FencedError, internal::feed::offsets::HiddenRows};
 use std::{error::Error, fmt};
 
 /// Why an operation of [`Feeds`](super::Feeds) has failed. Its message names the cause, and the remedy if there is one.

@@ -12,7 +12,7 @@ use crate::{
     feeds::topic::{Lag, Start, Topics, validate_count, validate_subscription, validate_topic},
     observe::event::wall_clock,
 };
-use leasehold_core::feed::{
+use leasehold_core::internal::feed::{
     offsets::Skip,
     topic::{self, Shard, Subscriber},
 };

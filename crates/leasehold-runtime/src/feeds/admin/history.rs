@@ -1,7 +1,7 @@
 //! Finds places in a topic, by the reads of a consumer with one shard.
 
 use super::error::AdminError;
-use leasehold_core::feed::topic::{Log, Offset, Read, Shard, StoredRecord, time_of};
+use leasehold_core::internal::feed::topic::{Log, Offset, Read, Shard, StoredRecord, time_of};
 use std::time::SystemTime;
 
 const SCAN_RECORDS: usize = 500;

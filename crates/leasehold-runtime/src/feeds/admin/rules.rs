@@ -13,7 +13,7 @@ use super::{
     status::{Stall, leading_millis, millis_of, position_of},
 };
 use crate::feeds::feed::Tag;
-use leasehold_core::feed::{
+use leasehold_core::internal::feed::{
     destination::{Key, OLDEST, PAUSED, RENAMED, Row, UNDECIDED},
     topic::Offset,
 };

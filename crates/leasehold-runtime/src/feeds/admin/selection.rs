@@ -9,7 +9,7 @@ use super::{
     status::{Change, position_of},
 };
 use crate::feeds::topic::validate_count;
-use leasehold_core::feed::{
+use leasehold_core::internal::feed::{
     destination::{Key, Row, UNDECIDED},
     offsets::{Edit, Locked, Skip, StoredRow},
     topic::{Log, SPLIT, Shard},

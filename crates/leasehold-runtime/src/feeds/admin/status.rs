@@ -4,7 +4,7 @@ use crate::feeds::{
     feed::Tag,
     topic::{Lag, group_name},
 };
-use leasehold_core::feed::{
+use leasehold_core::internal::feed::{
     destination::{Key, Row, UNDECIDED},
     offsets::StoredRow,
 };

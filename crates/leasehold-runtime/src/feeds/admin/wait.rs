@@ -12,7 +12,7 @@ use super::{
 };
 use leasehold_core::{
     backoff::doubled,
-    feed::{
+    internal::feed::{
         destination::{Cause, Key},
         offsets::StoredRow,
         topic::{Log, Offset, Read, Shard},

@@ -4,7 +4,7 @@
 
 use super::runner::Steps;
 use crate::BoxError;
-use leasehold_core::sync::spawn;
+use leasehold_core::internal::sync::spawn;
 use ractor::{Actor, ActorCell, ActorRef, SpawnErr};
 use tokio::time::timeout;
 

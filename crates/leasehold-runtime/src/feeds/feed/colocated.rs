@@ -8,7 +8,7 @@
 use crate::BoxError;
 use leasehold_core::{
     BoxFuture, FencedError,
-    feed::destination::{Destination, Row},
+    internal::feed::destination::{Destination, Row},
 };
 
 /// The part of a source that works in the consumer's own database `D`.

@@ -2,7 +2,7 @@
 
 use crate::{BoxError, observe::failure::truncate, term::panic_text};
 use futures_util::FutureExt;
-use leasehold_core::feed::destination::{Cause, Session};
+use leasehold_core::internal::feed::destination::{Cause, Session};
 use std::{fmt::Display, panic::AssertUnwindSafe, time::Duration};
 use tokio::time::timeout;
 

@@ -35,7 +35,7 @@ use batch_size::BatchSize;
 use blame::Blame;
 use leasehold_core::{
     backoff::doubled,
-    feed::destination::{Cause, OLDEST, Row, Session, UNDECIDED},
+    internal::feed::destination::{Cause, OLDEST, Row, Session, UNDECIDED},
 };
 use std::time::{Duration, SystemTime};
 use tokio::time::Instant;

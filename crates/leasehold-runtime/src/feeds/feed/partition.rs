@@ -21,7 +21,7 @@ use crate::{
 };
 use leasehold_core::{
     AttemptId, Mark, ResourceName,
-    feed::destination::{Cause, Key, Row},
+    internal::feed::destination::{Cause, Key, Row},
 };
 use std::{
     sync::Arc,

@@ -20,10 +20,8 @@ use crate::{
 };
 use leasehold_core::{
     BoxFuture, FencedError,
-    feed::{
-        Batch, Record, Source,
-        destination::{Cause, Destination, Key, OLDEST, Row, Session},
-    },
+    feed::{Batch, Record, Source},
+    internal::feed::destination::{Cause, Destination, Key, OLDEST, Row, Session},
 };
 use std::{future::pending, sync::Arc, time::Duration};
 use tokio::{

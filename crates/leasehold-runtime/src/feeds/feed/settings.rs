@@ -2,7 +2,7 @@
 
 use leasehold_core::{
     ResourceName,
-    feed::destination::{Key, PAUSED, RENAMED, UNDECIDED},
+    internal::feed::destination::{Key, PAUSED, RENAMED, UNDECIDED},
 };
 use std::time::Duration;
 

@@ -11,7 +11,8 @@ use crate::{
 };
 use leasehold_core::{
     BoxFuture, FencedError,
-    feed::{Gap, Source, destination::Cause},
+    feed::{Gap, Source},
+    internal::feed::destination::Cause,
 };
 use std::{collections::HashSet, sync::Arc};
 

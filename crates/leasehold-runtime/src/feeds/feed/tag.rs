@@ -4,7 +4,7 @@
 //! part may be missing. So it needs no migration, which a consumer's role may not run. An earlier release takes the whole
 //! text for the id of a batch, and replaces it with its next one.
 
-use leasehold_core::feed::destination::{Row, UNDECIDED};
+use leasehold_core::internal::feed::destination::{Row, UNDECIDED};
 use std::time::{SystemTime, UNIX_EPOCH};
 
 const BEGAN: &str = " began=";

@@ -7,7 +7,7 @@ use super::failure::TimedOut;
 use crate::{BoxError, observe::resources::cause_of};
 use leasehold_core::{
     FencedError,
-    feed::destination::{Destination, Session},
+    internal::feed::destination::{Destination, Session},
 };
 use std::{pin::pin, time::Duration};
 use tokio::time::timeout;

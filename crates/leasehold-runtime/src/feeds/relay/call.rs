@@ -11,11 +11,13 @@ use crate::{
 };
 use leasehold_core::{
     BoxFuture,
-    feed::{
-        relay::Delivery,
-        topic::{Offset, StoredRecord},
+    internal::{
+        feed::{
+            relay::Delivery,
+            topic::{Offset, StoredRecord},
+        },
+        sync::lock,
     },
-    sync::lock,
 };
 use serde::de::DeserializeOwned;
 use std::{

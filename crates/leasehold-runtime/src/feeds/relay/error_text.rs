@@ -4,7 +4,7 @@
 //! is parsed as a URL. Each word is cut where a path, a query or a fragment would begin, unless it is clearly harmless.
 //! Each cut is marked, because what is left of a word such as `100/minute` would mislead.
 
-use leasehold_core::feed::relay::MAX_ERROR_BYTES;
+use leasehold_core::internal::feed::relay::MAX_ERROR_BYTES;
 
 /// Stands in for each part that is left out.
 const HIDDEN: &str = "<hidden>";

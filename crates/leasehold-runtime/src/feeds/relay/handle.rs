@@ -8,7 +8,7 @@ use crate::{
     BoxError, Term,
     feeds::topic::{Start, Topic, TopicError, TopicErrorKind, Topics, relay_subscription},
 };
-use leasehold_core::feed::{
+use leasehold_core::internal::feed::{
     relay::Parked,
     topic::{Shard, Subscriber},
 };

@@ -19,7 +19,7 @@ mod tests;
 use super::call::CallFailure;
 use leasehold_core::{
     backoff::doubled,
-    feed::relay::{Delivery, Due, Failure, Outcome},
+    internal::feed::relay::{Delivery, Due, Failure, Outcome},
 };
 use std::{collections::BTreeMap, time::Duration};
 use tokio::time::Instant;

@@ -13,7 +13,7 @@
 //! 4. If nobody takes over, the leader goes on, and asks again after pauses that double.
 //! 5. A receiver that has said when to try again was reached. So the leader stays for two minutes after that.
 
-use leasehold_core::{backoff::doubled, feed::relay::Status};
+use leasehold_core::{backoff::doubled, internal::feed::relay::Status};
 use std::time::Duration;
 use tokio::time::Instant;
 

@@ -18,7 +18,7 @@ use crate::{
 };
 use leasehold_core::{
     BoxFuture, Mark, ResourceName,
-    feed::{
+    internal::feed::{
         relay::{Delivery, Queues, Round},
         topic::Shard,
     },

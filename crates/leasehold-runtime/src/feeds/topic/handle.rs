@@ -10,8 +10,8 @@ use super::{
 use crate::Node;
 use leasehold_core::{
     BoxFuture, FencedError,
-    feed::{
-        Destination,
+    feed::Destination,
+    internal::feed::{
         relay::Queues,
         topic::{Append, AppendBlocking, MAX_TRIM_RECORDS, Start},
     },

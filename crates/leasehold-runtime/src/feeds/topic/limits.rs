@@ -6,10 +6,12 @@ use super::error::{TopicError, TopicErrorKind};
 use crate::{leaders::shards::hash, observe::ambient::current_trace};
 use leasehold_core::{
     ResourceName,
-    feed::topic::{
-        MAX_KEY_BYTES, MAX_NAME_BYTES, MAX_SHARDS, MAX_VALUE_BYTES, NewRecord, RELAY_PREFIX, Subscriber,
+    internal::{
+        feed::topic::{
+            MAX_KEY_BYTES, MAX_NAME_BYTES, MAX_SHARDS, MAX_VALUE_BYTES, NewRecord, RELAY_PREFIX, Subscriber,
+        },
+        json,
     },
-    json,
 };
 use serde::Serialize;
 

@@ -10,7 +10,7 @@
 //! 5. After a failure, the pauses double up to 2 s, whatever is appended. The time limit of a look doubles too, so
 //!    that a dead connection is left soon, and a slow database can still answer.
 
-use leasehold_core::feed::topic::Look;
+use leasehold_core::internal::feed::topic::Look;
 use std::time::Duration;
 use tokio::time::Instant;
 

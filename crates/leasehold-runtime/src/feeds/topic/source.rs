@@ -17,14 +17,16 @@ use crate::{
 use futures_util::FutureExt;
 use leasehold_core::{
     BoxFuture, FencedError,
-    feed::{
-        Batch, Gap, Record, Source,
-        destination::{OLDEST, Row, UNDECIDED},
-        relay::Queues,
-        topic::{Offset, Read, SPLIT, Shard, StoredRecord},
+    feed::{Batch, Gap, Record, Source},
+    internal::{
+        feed::{
+            destination::{OLDEST, Row, UNDECIDED},
+            relay::Queues,
+            topic::{Offset, Read, SPLIT, Shard, StoredRecord},
+        },
+        json,
+        sync::lock,
     },
-    json,
-    sync::lock,
 };
 use serde::de::DeserializeOwned;
 use std::{

@@ -8,7 +8,7 @@ use crate::{
     Term,
     feeds::feed::{Consumer, Handler},
 };
-use leasehold_core::feed::{relay::Queues, topic::Shard};
+use leasehold_core::internal::feed::{relay::Queues, topic::Shard};
 use serde::de::DeserializeOwned;
 use std::{fmt, marker::PhantomData, sync::Arc, time::Duration};
 

@@ -25,11 +25,13 @@ use crate::{
 use futures_util::FutureExt;
 use leasehold_core::{
     BoxFuture, FencedError,
-    feed::{
-        relay::Queues,
-        topic::{DatabaseId, Log, Look, Shard, Subscriber},
+    internal::{
+        feed::{
+            relay::Queues,
+            topic::{DatabaseId, Log, Look, Shard, Subscriber},
+        },
+        sync::lock,
     },
-    sync::lock,
 };
 use ractor::ActorCell;
 use std::{

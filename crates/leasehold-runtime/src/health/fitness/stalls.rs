@@ -27,7 +27,7 @@ use super::{
 };
 use leasehold_core::{
     LeaseName,
-    feed::destination::{Cause, Key, Row},
+    internal::feed::destination::{Cause, Key, Row},
 };
 use std::{
     collections::{BTreeMap, BTreeSet},

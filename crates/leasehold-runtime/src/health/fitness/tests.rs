@@ -1,5 +1,5 @@
 use super::*;
-use leasehold_core::feed::destination::{Cause, Key, Row};
+use leasehold_core::internal::feed::destination::{Cause, Key, Row};
 use std::time::Duration;
 use tokio::time::Instant;
 

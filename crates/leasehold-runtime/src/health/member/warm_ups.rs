@@ -4,7 +4,7 @@
 //! warm-ups of several different shards fail with no success in between. A success shifts the blame to the
 //! shards that have failed, and their further failures no longer count.
 
-use leasehold_core::{LeaseName, name::masked};
+use leasehold_core::{LeaseName, internal::name::masked};
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use tokio::time::Instant;
 

@@ -9,8 +9,10 @@ use crate::{
 use futures_util::{StreamExt, stream::FuturesUnordered};
 use leasehold_core::{
     BoxFuture, FencedError,
-    feed::destination::{Destination, Key, Row},
-    sync::lock,
+    internal::{
+        feed::destination::{Destination, Key, Row},
+        sync::lock,
+    },
 };
 use std::{
     collections::BTreeMap,

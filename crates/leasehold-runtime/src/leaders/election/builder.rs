@@ -27,7 +27,7 @@ use crate::{
         },
     },
 };
-use leasehold_core::{BoxFuture, LeaseName, NameError, campaign::Patience, handoff::Preference};
+use leasehold_core::{BoxFuture, LeaseName, NameError, handoff::Preference, internal::campaign::Patience};
 use ractor::{Actor, ActorCell, ActorRef};
 use std::{sync::Arc, time::Duration};
 use tokio::sync::watch;

@@ -21,9 +21,9 @@ use crate::{
     support::{alarm::Alarm, reply::Callback},
 };
 use leasehold_core::{
-    Acquire, AttemptId, Candidacy, Fence, LeaseName, LeaseRecord, LeaseState, Predecessor, Retry, StoreError,
-    TraceContext,
-    campaign::{Action, Defeat, Event, Obstacle},
+    Acquire, AttemptId, Candidacy, Defeat, Fence, LeaseName, LeaseRecord, LeaseState, Obstacle, Predecessor,
+    Retry, StoreError, TraceContext,
+    internal::campaign::{Action, Event},
 };
 use std::time::Duration;
 use tokio::time::{Instant, sleep, sleep_until};

@@ -17,10 +17,12 @@ use crate::{
     },
 };
 use leasehold_core::{
-    Fence, LeaseName,
-    campaign::Defeat,
-    handoff::{Ask, HandoffId, Otherwise, To},
-    timing::MAX_TTL,
+    Defeat, Fence, LeaseName,
+    handoff::{HandoffId, To},
+    internal::{
+        handoff::{Ask, Otherwise},
+        timing::MAX_TTL,
+    },
 };
 use ractor::ActorRef;
 use std::time::Duration;

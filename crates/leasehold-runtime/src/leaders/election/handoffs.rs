@@ -22,8 +22,9 @@ use crate::{
 };
 use leasehold_core::{
     Candidacy, Message, ReplicaId, TraceContext,
-    handoff::{
-        Ask, HandoffId, HandoffMessage, MessageKind, Otherwise, Refusal, Step, To, follow,
+    handoff::{HandoffId, Refusal, Step, To},
+    internal::handoff::{
+        Ask, HandoffMessage, MessageKind, Otherwise, follow,
         preference::Preferring,
         request::{self, News, Request},
         wire::{self, Unreadable},

@@ -1,7 +1,7 @@
 //! The leader, as a candidate or an observer sees it.
 
 use crate::{client::watcher::LeaseWatch, node::Node};
-use leasehold_core::{Fence, LeaseName, LeaseRecord, NameError, ReplicaId, sync::spawn_on};
+use leasehold_core::{Fence, LeaseName, LeaseRecord, NameError, ReplicaId, internal::sync::spawn_on};
 use tokio::sync::watch;
 
 /// The leader of an election.

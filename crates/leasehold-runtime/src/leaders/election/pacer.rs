@@ -6,7 +6,7 @@
 //! one.
 
 use crate::client::store_client::{StoreClientMsg, StoreClientRef};
-use leasehold_core::{AttemptId, sync::lock};
+use leasehold_core::{AttemptId, internal::sync::lock};
 use std::{
     collections::{HashMap, VecDeque},
     sync::{Arc, Mutex},

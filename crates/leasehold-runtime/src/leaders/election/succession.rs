@@ -23,8 +23,9 @@ use crate::{
 };
 use leasehold_core::{
     Candidacy, Fence, LeaseName, LeaseRecord, Moment, ReplicaId, TraceContext,
-    handoff::{
-        HandoffId, HandoffMessage, MessageKind, Step, Successor,
+    handoff::{HandoffId, Step},
+    internal::handoff::{
+        HandoffMessage, MessageKind, Successor,
         successor::{Action, Event, Readiness},
         wire,
     },

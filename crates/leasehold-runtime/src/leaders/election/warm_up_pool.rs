@@ -22,7 +22,7 @@
 //! time limit, and the group gives one without proof further shards to try.
 
 use crate::{node::context::Context, observe::measurement::Measurement};
-use leasehold_core::{LeaseName, sync::spawn_on};
+use leasehold_core::{LeaseName, internal::sync::spawn_on};
 use std::{
     collections::BTreeMap,
     sync::{

@@ -38,10 +38,12 @@ use crate::{
 use leasehold_core::{
     Fence, LeaseName, TraceContext,
     backoff::Backoff,
-    driver::link::backoff,
     handoff::HandoffId,
-    name::masked,
-    sync::{AbortOnDrop, spawn_on},
+    internal::{
+        link::backoff,
+        name::masked,
+        sync::{AbortOnDrop, spawn_on},
+    },
 };
 use std::{
     sync::{

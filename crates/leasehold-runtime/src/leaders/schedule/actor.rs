@@ -31,10 +31,12 @@ use crate::{
     support::alarm::Alarm,
 };
 use leasehold_core::{
-    Fence, LeaseRecord, Retry, StoreError,
-    campaign::Defeat,
-    schedule::{Definition, Deploy, LATE, Ledger, Outlook, Slot, SlotOutcome, StoredLedger},
-    sync::{AbortOnDrop, spawn},
+    Defeat, Fence, LeaseRecord, Retry, StoreError,
+    internal::{
+        Deploy,
+        sync::{AbortOnDrop, spawn},
+    },
+    schedule::{Definition, LATE, Ledger, Outlook, Slot, SlotOutcome, StoredLedger},
 };
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 use std::{collections::BTreeMap, ops::Range, sync::Arc, time::Duration};

@@ -6,8 +6,8 @@
 use futures_util::{FutureExt, future::BoxFuture};
 use leasehold_core::{
     LeaseName,
+    internal::sync::lock,
     schedule::{Ledger, PastRun, Slot, SlotOutcome, SlotReport},
-    sync::lock,
 };
 use std::{
     fmt,

@@ -8,7 +8,8 @@ use crate::term::{Term, panic_text, worker::BoxError};
 use futures_util::FutureExt;
 use leasehold_core::{
     LostCause, Moment, WorkEnd,
-    schedule::{CurrentRun, Definition, SlotOutcome},
+    internal::CurrentRun,
+    schedule::{Definition, SlotOutcome},
 };
 use std::{
     fmt,

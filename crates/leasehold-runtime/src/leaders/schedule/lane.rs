@@ -23,10 +23,9 @@ use crate::{
     term::Term,
 };
 use leasehold_core::{
-    LeaseName, LeaseRecord, LeaseState,
-    campaign::Defeat,
+    Defeat, LeaseName, LeaseRecord, LeaseState,
+    internal::sync::{AbortOnDrop, spawn},
     schedule::StoredLedger,
-    sync::{AbortOnDrop, spawn},
 };
 use ractor::ActorRef;
 use std::{

@@ -6,8 +6,8 @@
 use crate::client::handle::StoreHandle;
 use leasehold_core::{
     BoxFuture, LeaseName, StoreError, StoreErrorKind, Verb,
+    internal::sync::lock,
     schedule::{Ledger, Ledgers, NamedLedgers, StoredLedger, WriteLedger},
-    sync::lock,
 };
 use std::{sync::Mutex, time::Duration};
 use tokio::time::timeout;

@@ -20,8 +20,8 @@ use super::{
 use crate::observe::telemetry;
 use leasehold_core::{
     LeaseState, StoreError, Verb,
-    schedule::{Definition, Deploy, LATE, Ledger, Slot, SlotReport, StoredLedger},
-    sync::spawn,
+    internal::{Deploy, sync::spawn},
+    schedule::{Definition, LATE, Ledger, Slot, SlotReport, StoredLedger},
 };
 use std::{sync::Arc, time::Duration};
 

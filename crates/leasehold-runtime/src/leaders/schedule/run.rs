@@ -7,8 +7,8 @@
 use crate::{observe::spans::SlotSpanFields, term::Term};
 use leasehold_core::{
     Fence, Mark, NameError,
+    internal::sync::lock,
     schedule::{Slot, SlotId},
-    sync::lock,
 };
 use std::{
     fmt,

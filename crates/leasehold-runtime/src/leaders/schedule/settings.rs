@@ -18,10 +18,10 @@ use crate::{
 };
 use leasehold_core::{
     LeaseName, NameError, StoreError, Verb,
+    internal::{Deploy, sync::lock},
     schedule::{
-        Author, Definition, Deploy, Ledger, SkippedRange, Slot, SlotOutcome, SlotReport, StoredLedger, change,
+        Author, Definition, Ledger, SkippedRange, Slot, SlotOutcome, SlotReport, StoredLedger, change,
     },
-    sync::lock,
 };
 use std::{
     sync::{

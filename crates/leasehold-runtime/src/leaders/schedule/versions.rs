@@ -13,8 +13,8 @@ use super::{job::JobVersion, roster::hash, settings::Settings};
 use crate::observe::telemetry;
 use leasehold_core::{
     AttemptId, Candidacy, LeaseName, StoreError,
+    internal::sync::lock,
     schedule::{Definition, Ledger},
-    sync::lock,
 };
 use std::time::Duration;
 

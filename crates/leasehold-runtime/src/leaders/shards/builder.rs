@@ -18,7 +18,7 @@ use crate::{
         worker::{Tree, WorkResult, Worker},
     },
 };
-use leasehold_core::{BoxFuture, timing::MAX_TTL};
+use leasehold_core::{BoxFuture, internal::timing::MAX_TTL};
 use std::{collections::BTreeSet, fmt, sync::Arc, time::Duration};
 use tokio::sync::watch;
 

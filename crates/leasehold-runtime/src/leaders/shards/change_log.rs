@@ -3,7 +3,7 @@
 use crate::observe::subscriber::catch_subscriber_panic;
 use leasehold_core::{
     LeaseName, ReplicaId,
-    sync::{AbortOnDrop, lock, spawn},
+    internal::sync::{AbortOnDrop, lock, spawn},
 };
 use std::{
     sync::{Arc, Mutex},

@@ -2,7 +2,7 @@
 
 use super::{MAX_GROUP_BYTES, MAX_SHARDS};
 use crate::node::error::{ConfigError, HoldError, StartError};
-use leasehold_core::{LeaseName, NameError, StoreError, campaign::Defeat};
+use leasehold_core::{Defeat, LeaseName, NameError, StoreError};
 
 /// A group cannot be used. No worker was started.
 #[derive(Clone, thiserror::Error)]

@@ -48,8 +48,8 @@ use crate::{
 };
 use futures_util::FutureExt;
 use leasehold_core::{
-    AttemptId, Candidacy, LeaseName, LeaseRecord, NameSet, Predecessor, Scope, StoreError, StoreErrorKind,
-    Verb, campaign::Defeat,
+    AttemptId, Candidacy, Defeat, LeaseName, LeaseRecord, NameSet, Predecessor, Scope, StoreError,
+    StoreErrorKind, Verb,
 };
 use moving::Leaving;
 use ractor::{Actor, ActorCell, ActorProcessingErr, ActorRef, SupervisionEvent};

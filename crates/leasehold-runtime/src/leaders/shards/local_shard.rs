@@ -18,7 +18,7 @@ use crate::{
 use futures_util::{FutureExt, future::Fuse};
 use leasehold_core::{
     BoxFuture, LeaseName, ReplicaId,
-    sync::{AbortOnDrop, spawn},
+    internal::sync::{AbortOnDrop, spawn},
 };
 use ractor::ActorRef;
 use std::{pin::pin, time::Duration};

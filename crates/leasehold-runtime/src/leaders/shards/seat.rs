@@ -21,11 +21,12 @@ use crate::{
     term::{Term, stopped::Stopped},
 };
 use leasehold_core::{
-    LeaseName, LeaseRecord, LeaseState, Message, Release, ReplicaId, Scope, StoreError, StoreErrorKind,
-    WatchEvent,
-    campaign::Defeat,
-    handoff::{HandoffMessage, MessageKind, wire},
-    sync::{AbortOnDrop, spawn},
+    Defeat, LeaseName, LeaseRecord, LeaseState, Message, Release, ReplicaId, Scope, StoreError,
+    StoreErrorKind, WatchEvent,
+    internal::{
+        handoff::{HandoffMessage, MessageKind, wire},
+        sync::{AbortOnDrop, spawn},
+    },
 };
 use ractor::ActorRef;
 use std::{

@@ -23,8 +23,8 @@ use crate::{
 };
 use futures_util::future::{OptionFuture, join};
 use leasehold_core::{
-    AttemptId, Candidacy, LeaseName, Message, Retry, Scope, StoreError, TraceContext, WatchEvent,
-    backoff::doubled, campaign::Obstacle,
+    AttemptId, Candidacy, LeaseName, Message, Obstacle, Retry, Scope, StoreError, TraceContext, WatchEvent,
+    backoff::doubled,
 };
 use ractor::ActorRef;
 use std::{collections::BTreeSet, sync::Arc, time::Duration};

@@ -29,7 +29,7 @@ use crate::{
     term::{Term, worker::BeforeWork},
 };
 use futures_util::{StreamExt, TryStreamExt, stream};
-use leasehold_core::{AttemptId, LeaseName, Predecessor, StoreError, sync::lock};
+use leasehold_core::{AttemptId, LeaseName, Predecessor, StoreError, internal::sync::lock};
 use std::{
     collections::BTreeMap,
     sync::{Arc, Mutex},

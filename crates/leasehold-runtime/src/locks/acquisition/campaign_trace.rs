@@ -15,7 +15,9 @@ use crate::{
         spans::Takeover,
     },
 };
-use leasehold_core::{Acquire, Granted, LeaseName, LeaseState, Moment, TraceContext, campaign::Event};
+use leasehold_core::{
+    Acquire, Granted, LeaseName, LeaseState, Moment, TraceContext, internal::campaign::Event,
+};
 use std::{sync::Arc, time::Duration};
 
 /// What an election's campaign has observed, as far as it determines the parents and links of its spans.

@@ -2,7 +2,7 @@
 //! Otherwise a candidate would wait silently for a store that is full, damaged or unreachable.
 
 use crate::{log_or_count, node::context::Context, observe::measurement::Measurement};
-use leasehold_core::{LeaseName, Moment, Retry, campaign::Obstacle};
+use leasehold_core::{LeaseName, Moment, Obstacle, Retry};
 use std::time::Duration;
 
 /// A transient obstacle is logged only after it has lasted this long.

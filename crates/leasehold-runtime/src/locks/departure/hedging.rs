@@ -12,7 +12,7 @@
 //! There, the planned target gets a third of the search before the standby is asked as well. Asking the
 //! standby first would pile the shards up on the old members of a deploy, even if warm-ups are quick.
 
-use leasehold_core::{ReplicaId, sync::lock};
+use leasehold_core::{ReplicaId, internal::sync::lock};
 use std::{
     collections::BTreeMap,
     sync::{

@@ -31,8 +31,11 @@ use crate::{
 use late_guards::GuardWait;
 use leasehold_core::{
     LeaseRecord, Release, ReplicaId, StoreError,
-    handoff::{Ask, HandoffId, HandoffMessage},
-    term_end::Phase,
+    handoff::HandoffId,
+    internal::{
+        handoff::{Ask, HandoffMessage},
+        term_end::Phase,
+    },
 };
 use ractor::{Actor, ActorProcessingErr, ActorRef, SupervisionEvent};
 use std::sync::Arc;

@@ -36,8 +36,10 @@ use crate::{
 };
 use leasehold_core::{
     Lost, LostCause, Moment, Stale, Standing, Timing,
-    sync::spawn_on,
-    tenure::{Action, Tenure},
+    internal::{
+        sync::spawn_on,
+        tenure::{Action, Tenure},
+    },
 };
 use ractor::{Actor, ActorCell, ActorProcessingErr, ActorRef, SupervisionEvent};
 use std::{sync::Arc, time::Duration};

@@ -22,11 +22,7 @@ use crate::{
     observe::measurement::{Measurement, Meters},
 };
 use futures_util::future::{BoxFuture, Either};
-use leasehold_core::{
-    StoreError, StoreErrorKind, Verb,
-    campaign::{Defeat, Obstacle},
-    sync::lock,
-};
+use leasehold_core::{Defeat, Obstacle, StoreError, StoreErrorKind, Verb, internal::sync::lock};
 use std::{
     future::{Ready, poll_fn, ready},
     pin::pin,

@@ -4,7 +4,7 @@ use crate::{
     locks::acquisition::warn_of_other_form,
     node::{context::Context, queue::Ticket},
 };
-use leasehold_core::{Held, LeaseName, Moment, campaign::Obstacle, store::Sharers};
+use leasehold_core::{Held, LeaseName, Moment, Obstacle, store::Sharers};
 use std::time::Duration;
 
 /// How long a caller waits before that is logged.

@@ -23,8 +23,8 @@ use crate::{
     support::reply::Reply,
 };
 use leasehold_core::{
-    Acquire, AttemptId, Fence, Held, LeaseName, Moment, StoreErrorKind,
-    campaign::{Action, Defeat, Event},
+    Acquire, AttemptId, Defeat, Fence, Held, LeaseName, Moment, StoreErrorKind,
+    internal::campaign::{Action, Event},
     store::ShareMode,
 };
 use std::{future::pending, ops::ControlFlow, time::Duration};

@@ -16,7 +16,7 @@ use crate::{
     term::{ClaimState, Term, WorkState, paced, panic_text},
 };
 use futures_util::{FutureExt, future::select_all};
-use leasehold_core::sync::spawn_on;
+use leasehold_core::internal::sync::spawn_on;
 use std::{future::pending, panic::AssertUnwindSafe, pin::pin, sync::Arc};
 use tokio::sync::oneshot;
 

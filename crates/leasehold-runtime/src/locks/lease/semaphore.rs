@@ -10,7 +10,10 @@ use crate::{
     },
     term::{Term, finished::Finished, worker::WorkResult},
 };
-use leasehold_core::{LeaseName, name::MAX_NAME_BYTES, semaphore};
+use leasehold_core::{
+    LeaseName,
+    internal::{name::MAX_NAME_BYTES, semaphore},
+};
 use std::time::Duration;
 
 /// The longest suffix that is appended to a semaphore's name: that of the last possible place.

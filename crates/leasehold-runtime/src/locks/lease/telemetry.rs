@@ -11,10 +11,7 @@ use crate::{
     },
     observe::measurement::Measurement,
 };
-use leasehold_core::{
-    LeaseName, Moment,
-    campaign::{Defeat, Obstacle, Patience},
-};
+use leasehold_core::{Defeat, LeaseName, Moment, Obstacle, internal::campaign::Patience};
 
 /// A hold that has been reported as a candidate. Dropping this reports that the hold has left.
 pub(super) struct HoldTelemetry {

@@ -31,7 +31,7 @@
 mod tests;
 
 use crate::node::queue::{Access, Progress, STALE_AFTER};
-use leasehold_core::{Moment, campaign::Patience};
+use leasehold_core::{Moment, internal::campaign::Patience};
 use std::time::Duration;
 
 /// The lower bound of the progress timeout.

@@ -9,10 +9,7 @@ use crate::{
     },
     observe::{failure::Failure, spans::integer, subscriber::catch_subscriber_panic},
 };
-use leasehold_core::{
-    Fence, ReplicaId, TraceContext,
-    campaign::{Defeat, Obstacle},
-};
+use leasehold_core::{Defeat, Fence, Obstacle, ReplicaId, TraceContext};
 use tracing::Span;
 
 /// The span of one wait. On drop, it records the outcome and the holder that blocked the caller.

@@ -24,9 +24,8 @@ use crate::{
     support::{reply::Reply, seed},
 };
 use leasehold_core::{
-    AttemptId, Candidacy, Held,
-    campaign::{Defeat, Obstacle, Patience},
-    roster::Barrier,
+    AttemptId, Candidacy, Defeat, Held, Obstacle,
+    internal::{campaign::Patience, roster::Barrier},
     store::{ShareMode, Sharers},
 };
 use std::{

@@ -57,9 +57,8 @@ use super::{
     window::{LocalWindow, SHORTEST_WINDOW},
 };
 use leasehold_core::{
-    AttemptId, Fence, Held, LeaseRecord, LeaseState, Moment, ReplicaId, StoreError, Timing,
-    campaign::Obstacle,
-    roster::{LULL_TTL, RosterHead, WakeUp},
+    AttemptId, Fence, Held, LeaseRecord, LeaseState, Moment, Obstacle, ReplicaId, StoreError, Timing,
+    internal::roster::{LULL_TTL, RosterHead, WakeUp},
     store::ShareMode,
 };
 use std::{

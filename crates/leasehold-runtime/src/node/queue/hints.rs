@@ -9,7 +9,7 @@
 //! releases and holds that reuse a seat go on. The members of a group that replaces a lease heed neither
 //! kind of hint.
 
-use leasehold_core::{AttemptId, Candidacy, Moment, roster::Barrier, store::ShareMode};
+use leasehold_core::{AttemptId, Candidacy, Moment, internal::roster::Barrier, store::ShareMode};
 
 #[derive(Debug, Default)]
 pub(super) struct Hints {

@@ -17,7 +17,7 @@
 //! exclusive caller whose store can wake it ends with `zzz`.
 
 use super::window::SHORTEST_WINDOW;
-use leasehold_core::{AttemptId, Candidacy, roster::QueuePrefix};
+use leasehold_core::{AttemptId, Candidacy, internal::roster::QueuePrefix};
 use std::time::Duration;
 
 /// The length of the prefix that identifies a queue.

@@ -10,7 +10,7 @@ use super::{
     choice::Access,
     id::{self, QueueId, WaiterId},
 };
-use leasehold_core::{AttemptId, Candidacy, Moment, ReplicaId, roster::RosterHead};
+use leasehold_core::{AttemptId, Candidacy, Moment, ReplicaId, internal::roster::RosterHead};
 use std::{
     collections::{HashMap, HashSet, VecDeque},
     time::Duration,

@@ -29,7 +29,7 @@ use crate::{
         reply::{Callback, Reply},
     },
 };
-use leasehold_core::{AttemptId, Candidacy, LeaseName, LeaseRecord, Moment, campaign::Obstacle, sync::lock};
+use leasehold_core::{AttemptId, Candidacy, LeaseName, LeaseRecord, Moment, Obstacle, internal::sync::lock};
 use std::{
     any::Any,
     collections::{HashMap, HashSet},

@@ -19,7 +19,7 @@
 use super::{key::Key, reads::Freshness};
 use crate::{client::store_client::ReleaseRequest, support::reply::Reply};
 use leasehold_core::{
-    Fence, Granted, Moment, NotHolder, Release, StoreError, Timing, store::SharedRecord, sync::lock,
+    Fence, Granted, Moment, NotHolder, Release, StoreError, Timing, internal::sync::lock, store::SharedRecord,
 };
 use std::{
     collections::{BTreeMap, HashMap, HashSet},

@@ -19,7 +19,7 @@
 
 use leasehold_core::{
     Moment,
-    roster::{NODES_AWAKE, RosterHead},
+    internal::roster::{NODES_AWAKE, RosterHead},
 };
 use std::time::Duration;
 

@@ -16,7 +16,7 @@ use crate::{
     node::context::Context,
     support::reply::Reply,
 };
-use leasehold_core::{AttemptId, Fence, Held, Moment, Predecessor, ReleaseOptions, campaign::Obstacle};
+use leasehold_core::{AttemptId, Fence, Held, Moment, Obstacle, Predecessor, ReleaseOptions};
 use std::{ops::Range, sync::Arc, time::Duration};
 use tokio::sync::oneshot;
 

@@ -6,7 +6,7 @@
 
 use super::{Forest, Kill};
 use crate::observe::event::WorkerOutcome;
-use leasehold_core::sync::lock;
+use leasehold_core::internal::sync::lock;
 use ractor::ActorCell;
 use std::sync::{
     Arc, OnceLock,

@@ -2,7 +2,7 @@
 
 use super::keeper::{Keeper, KeeperMsg, LastWrite, Status};
 use crate::term::Term;
-use leasehold_core::{FencedError, Mark, TraceContext, sync::lock};
+use leasehold_core::{FencedError, Mark, TraceContext, internal::sync::lock};
 use ractor::ActorRef;
 use std::{
     any::TypeId,

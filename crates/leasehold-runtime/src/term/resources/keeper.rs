@@ -4,9 +4,8 @@
 use crate::{observe::resources::cause_of, term::Term};
 use leasehold_core::{
     BoxFuture, FencedError, Mark, Stale,
-    error::chain,
+    internal::{error::chain, sync::lock},
     resource::{Access, Keeping},
-    sync::lock,
 };
 use ractor::{Actor, ActorCell, ActorProcessingErr, ActorRef, SpawnErr, SupervisionEvent};
 use std::{

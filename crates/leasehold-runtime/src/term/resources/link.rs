@@ -12,9 +12,8 @@ use crate::{
 use leasehold_core::{
     BoxFuture, Fence, FencedError, Grant, LeaseName, Mark, ResourceName, Stale, TraceContext, Writer,
     backoff::doubled,
-    driver::link::backoff,
+    internal::{link::backoff, sync::lock},
     resource::{Access, Keeping, Resource},
-    sync::lock,
 };
 use ractor::{ActorCell, ActorStatus};
 use std::{

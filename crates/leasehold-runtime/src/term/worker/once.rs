@@ -2,7 +2,7 @@
 
 use super::{BoxError, Work, WorkResult};
 use crate::term::Term;
-use leasehold_core::sync::lock;
+use leasehold_core::internal::sync::lock;
 use std::{
     error::Error,
     sync::{Arc, Mutex},

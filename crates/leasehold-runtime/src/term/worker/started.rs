@@ -8,7 +8,7 @@ use crate::{
     observe::{spans::Origin, telemetry},
     term::Term,
 };
-use leasehold_core::{Grant, sync::lock};
+use leasehold_core::{Grant, internal::sync::lock};
 use ractor::{ActorCell, ActorRef, ActorStatus, Message};
 use std::{
     panic::{AssertUnwindSafe, catch_unwind},

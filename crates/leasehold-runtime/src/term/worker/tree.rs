@@ -10,7 +10,7 @@ use crate::{
     term::{ElectedWorker, Notice, Role, Root, Term, panic_text},
 };
 use futures_util::FutureExt;
-use leasehold_core::{BoxFuture, sync::lock};
+use leasehold_core::{BoxFuture, internal::sync::lock};
 use ractor::{Actor, ActorCell, ActorName, ActorRef, ActorStatus, SpawnErr};
 use std::{
     fmt,

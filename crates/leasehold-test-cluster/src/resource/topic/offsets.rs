@@ -1,13 +1,11 @@
 //! The offsets of a test resource, as an operator reads and changes them.
 
 use super::TestResource;
-use leasehold::{
-    FencedError,
-    store::feed::{
-        destination::{Key, Row, UNDECIDED},
-        offsets::{Edit, Locked, MAX_LISTED_SKIPS, Offsets, Skip, StoredRow},
-        topic::Tables,
-    },
+use leasehold::FencedError;
+use leasehold_core::internal::feed::{
+    destination::{Key, Row, UNDECIDED},
+    offsets::{Edit, Locked, MAX_LISTED_SKIPS, Offsets, Skip, StoredRow},
+    topic::Tables,
 };
 
 impl<T: Send + 'static> Offsets for TestResource<T> {

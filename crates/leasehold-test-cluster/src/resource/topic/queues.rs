@@ -1,6 +1,6 @@
 //! The queues of one relay, as a table with an index.
 
-use leasehold::store::feed::{
+use leasehold_core::internal::feed::{
     relay::{Claim, First, Search},
     topic::StoredRecord,
 };

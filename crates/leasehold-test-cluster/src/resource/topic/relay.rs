@@ -8,14 +8,10 @@ use super::{
     queues::{KeyQueues, Queued},
 };
 use crate::resource::{TestResource, TestTransaction};
-use leasehold::{
-    FencedError,
-    store::feed::{
-        relay::{
-            Claim, Due, First, MAX_COUNTED_ROWS, Name, Parked, QueueTables, Queues, Round, Search, Status,
-        },
-        topic::StoredRecord,
-    },
+use leasehold::FencedError;
+use leasehold_core::internal::feed::{
+    relay::{Claim, Due, First, MAX_COUNTED_ROWS, Name, Parked, QueueTables, Queues, Round, Search, Status},
+    topic::StoredRecord,
 };
 use std::{ops::RangeInclusive, sync::Arc};
 

@@ -8,9 +8,9 @@ use crate::{MS, SECOND};
 use leasehold::store::{
     Acquire, AcquireRequest, Admit, Claim, DriverStore, Fence, FenceChecks, LeaseStore, ResourceName,
     driver::{Collection, Condition, Driver, Key, PAGE, Swap},
-    forget,
     store::ShareMode,
 };
+use leasehold_core::internal::forget;
 use leasehold_testkit::{
     conformance::{lease, won},
     steps,

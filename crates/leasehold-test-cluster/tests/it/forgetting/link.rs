@@ -8,8 +8,8 @@ use leasehold::store::{
         pages_by_keys,
     },
     memory::{MemoryDriver, MemorySubscription},
-    sync::lock,
 };
+use leasehold_core::internal::sync::lock;
 use std::{
     collections::VecDeque,
     sync::{

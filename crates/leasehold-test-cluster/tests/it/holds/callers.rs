@@ -3,7 +3,8 @@
 use super::history::{Call, Ending, History, Method, NAME, Plan, Scene, Settings, TermRecord};
 use crate::{MS, SECOND};
 use futures_util::FutureExt;
-use leasehold::{Defeat, Finished, HoldError, LeaseGuard, Node, Release, Term, WorkEnd, store::sync::lock};
+use leasehold::{Defeat, Finished, HoldError, LeaseGuard, Node, Release, Term, WorkEnd};
+use leasehold_core::internal::sync::lock;
 use rand::{RngExt, SeedableRng, rngs::StdRng, seq::IndexedRandom};
 use std::{
     io,

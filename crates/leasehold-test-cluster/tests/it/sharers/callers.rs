@@ -5,8 +5,8 @@ use crate::{MS, SECOND};
 use leasehold::{
     BoxError, Fence, HoldError, Lease, Node, Release, Term,
     schedule::{AtMostOnce, Run},
-    store::sync::lock,
 };
+use leasehold_core::internal::sync::lock;
 use rand::{RngExt, SeedableRng, rngs::StdRng};
 use std::{
     collections::BTreeMap,

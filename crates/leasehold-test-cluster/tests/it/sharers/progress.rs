@@ -1,7 +1,8 @@
 //! Who waits since when, and for how long each may.
 
 use crate::MS;
-use leasehold::{BoxError, ReplicaId, store::sync::lock};
+use leasehold::{BoxError, ReplicaId};
+use leasehold_core::internal::sync::lock;
 use std::{
     collections::BTreeMap,
     fmt::Debug,

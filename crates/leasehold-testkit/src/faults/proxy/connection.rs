@@ -8,7 +8,7 @@ use super::{
     line::DelayedReader,
     settings::{Counts, ReplyFault, Settings, Way},
 };
-use leasehold_core::sync::lock;
+use leasehold_core::internal::sync::lock;
 use std::{
     io,
     ops::ControlFlow,

@@ -18,10 +18,13 @@ use crate::{
 use leasehold_core::{
     Acquire, AcquireRequest, Claim, Fence, Granted, LeaseRecord, Moment, Predecessor, Release,
     ReleaseOptions, Renew, Renewal, ReplicaId, StoreError, StoreErrorKind, TraceContext, Verb,
-    campaign::{self, Campaign, Config, Patience},
-    handoff::{Ask, Ending, HandoffId, HandoffMessage, Otherwise, Plan, Successor, To, successor},
-    tenure::{self, Tenure},
-    term_end::{self, Phase, TermEnd},
+    handoff::{Ending, HandoffId, To},
+    internal::{
+        campaign::{self, Campaign, Config, Patience},
+        handoff::{Ask, HandoffMessage, Otherwise, Plan, Successor, successor},
+        tenure::{self, Tenure},
+        term_end::{self, Phase, TermEnd},
+    },
 };
 use std::time::Duration;
 

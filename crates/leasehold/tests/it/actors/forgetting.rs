@@ -1,8 +1,8 @@
 //! The setting `forget_after`, and the warnings about its absence. The seeds test what is forgotten, and when.
 
 use super::stage::{Lines, MS, SECOND, Stage};
-use leasehold::{ConfigError, HoldError, Node, Stale, store::forget::MANY_NAMES};
-use leasehold_core::Verb;
+use leasehold::{ConfigError, HoldError, Node, Stale};
+use leasehold_core::{Verb, internal::forget::MANY_NAMES};
 use leasehold_testkit::{Fault, steps::ok};
 use tokio::time::{sleep, timeout};
 

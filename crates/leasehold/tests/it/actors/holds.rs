@@ -3,7 +3,7 @@
 use super::stage::{MS, Stage, leads};
 use leasehold::{
     Fence, HoldError, Node, Stopped, Term, WorkEnd,
-    store::{EndReason, NoteFault, campaign::Defeat},
+    store::{Defeat, EndReason, NoteFault},
 };
 use leasehold_testkit::steps::ok;
 use std::{future::pending, sync::Arc, time::Duration};

@@ -11,7 +11,7 @@ use leasehold::{
     extension::{Health, Unfit},
     handoff::{Ending, Kept, Preference, To, Vacated},
 };
-use leasehold_core::handoff::request::Outcome;
+use leasehold_core::internal::handoff::request::Outcome;
 use leasehold_testkit::Fault;
 use std::{pin::pin, time::Duration};
 use tokio::{

@@ -7,11 +7,12 @@ use leasehold::{
         Capabilities, DriverStore, Finding,
         driver::{
             Collection, Driver, DriverError, Event, Found, Key, Listed, Selection, Subscription, Swap,
-            Swapped, Topic, Write, head::Head, link::Limits,
+            Swapped, Topic, Write,
         },
         memory::{MemoryDriver, MemorySubscription},
     },
 };
+use leasehold_core::internal::{head::Head, link::Limits};
 use std::{
     collections::BTreeMap,
     sync::{Arc, Mutex},

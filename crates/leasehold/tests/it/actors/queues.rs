@@ -6,10 +6,7 @@ use super::{
 };
 use leasehold::{
     ConfigError, HoldError, Node,
-    store::{
-        Roster, Verb,
-        campaign::{Defeat, Obstacle},
-    },
+    store::{Defeat, Obstacle, Roster, Verb},
 };
 use leasehold_testkit::{
     Fault,

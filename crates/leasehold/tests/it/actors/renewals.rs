@@ -8,7 +8,7 @@ use futures_util::FutureExt;
 use leasehold::{
     HoldError,
     observe::Standing,
-    store::{LostCause, Release, StoreErrorKind, campaign::Defeat},
+    store::{Defeat, LostCause, Release, StoreErrorKind},
 };
 use leasehold_core::{AcquireRequest, Renew, Renewal, Verb, store::ShareMode};
 use leasehold_testkit::{

@@ -20,8 +20,8 @@ use leasehold::{
     BoxError, Node,
     observe::Happening,
     schedule::{Promise, Run, ScheduleBuilder, Slot, Timetable},
-    store::schedule::{Ledger, change},
 };
+use leasehold_core::schedule::{Ledger, change};
 use std::{
     sync::{Arc, Mutex},
     time::Duration,

@@ -17,7 +17,7 @@ use crate::{
         },
     },
 };
-use leasehold::store::name::masked;
+use leasehold_core::internal::name::masked;
 use leasehold_entity::extension::admin::{Admin, Cursor, Entity, Filter, HistoryRow};
 use maud::{Html, html};
 use std::sync::Arc;

@@ -20,7 +20,7 @@ use crate::verbs::{
         table::{row, table},
     },
 };
-use leasehold::store::name::masked;
+use leasehold_core::internal::name::masked;
 use maud::{Html, html};
 use std::collections::BTreeMap;
 

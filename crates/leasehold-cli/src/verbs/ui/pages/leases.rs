@@ -20,10 +20,8 @@ use crate::verbs::{
         urgency::Urgency,
     },
 };
-use leasehold::{
-    LeaseName, SharedStore,
-    store::{LeaseRecord, name::masked},
-};
+use leasehold::{LeaseName, SharedStore};
+use leasehold_core::{LeaseRecord, internal::name::masked};
 use maud::{Html, html};
 use std::collections::HashSet;
 

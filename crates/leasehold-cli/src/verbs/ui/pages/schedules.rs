@@ -19,10 +19,8 @@ use crate::{
         },
     },
 };
-use leasehold::{
-    schedule::{Slot, SlotOutcome},
-    store::{name::masked, schedule::Ledger},
-};
+use leasehold::schedule::{Slot, SlotOutcome};
+use leasehold_core::{internal::name::masked, schedule::Ledger};
 use maud::{Html, html};
 
 /// The maximum number of schedules listed on the overview.

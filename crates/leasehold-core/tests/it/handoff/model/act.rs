@@ -10,8 +10,10 @@ use super::{
 use crate::common::fence;
 use leasehold_core::{
     NotHolder, Release, StoreError, StoreErrorKind, Verb,
-    handoff::{Otherwise, successor},
-    term_end::Event,
+    internal::{
+        handoff::{Otherwise, successor},
+        term_end::Event,
+    },
 };
 use stateright::{Model, Property};
 use std::collections::BTreeSet;

@@ -1,6 +1,9 @@
 //! The bounds of one exploration of the model.
 
-use leasehold_core::handoff::{Otherwise, Plan, To};
+use leasehold_core::{
+    handoff::To,
+    internal::handoff::{Otherwise, Plan},
+};
 use std::time::Duration;
 
 /// The size of the space.

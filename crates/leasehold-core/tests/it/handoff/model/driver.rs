@@ -10,8 +10,11 @@ use crate::{
 };
 use leasehold_core::{
     LeaseState,
-    handoff::{Ending, HandoffId, HandoffMessage, MessageKind, Otherwise, Vacated, successor, wire},
-    term_end::{self, Event, Phase},
+    handoff::{Ending, HandoffId, Vacated},
+    internal::{
+        handoff::{HandoffMessage, MessageKind, Otherwise, successor, wire},
+        term_end::{self, Event, Phase},
+    },
 };
 use std::time::Duration;
 

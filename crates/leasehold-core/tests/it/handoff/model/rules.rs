@@ -4,7 +4,7 @@ use super::{
     bounds::Bounds,
     world::{Leader, Replica, Worker, World},
 };
-use leasehold_core::{handoff::Ending, term_end::Phase};
+use leasehold_core::{handoff::Ending, internal::term_end::Phase};
 use stateright::Property;
 
 pub(super) fn all() -> Vec<Property<Bounds>> {

@@ -4,8 +4,8 @@ use super::{bounds::Bounds, store::Store};
 use crate::common;
 use leasehold_core::{
     Moment, ReplicaId,
-    handoff::{Ending, HandoffId, Successor},
-    term_end::TermEnd,
+    handoff::{Ending, HandoffId},
+    internal::{handoff::Successor, term_end::TermEnd},
 };
 use std::collections::BTreeSet;
 

@@ -8,7 +8,7 @@ use crate::{
     database::{FaultKind, Table, messages::Rows},
     key::{handler::Outcome, machine::Ending},
 };
-use leasehold::store::AttemptId;
+use leasehold_core::AttemptId;
 use std::time::Duration;
 
 #[test]

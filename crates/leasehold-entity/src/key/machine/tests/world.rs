@@ -19,7 +19,7 @@ use crate::{
     shard::{CrashCounts, Settings},
 };
 use bytes::Bytes;
-use leasehold::store::AttemptId;
+use leasehold_core::AttemptId;
 use leasehold_service::{
     Reason,
     extension::{Attempt, Header},

@@ -10,7 +10,7 @@ use leasehold::{
     feed::{Gap, Source},
     topic::Topics,
 };
-use leasehold_core::sync::lock;
+use leasehold_core::internal::sync::lock;
 use leasehold_fence::redis::{Connection, Stream};
 use leasehold_testkit::{
     run_cases,

@@ -2,7 +2,7 @@
 
 use super::stage::{STALLED, Stage};
 use crate::postgres::support::{Adapter, server};
-use leasehold_core::sync::lock;
+use leasehold_core::internal::sync::lock;
 use leasehold_testkit::{
     Proxy,
     faults::Direction,

@@ -6,7 +6,7 @@ use super::{
 };
 use crate::postgres::support::{Adapter, server};
 use leasehold::{LeaseName, Node, presence::Share, shards::Shards};
-use leasehold_core::sync::lock;
+use leasehold_core::internal::sync::lock;
 use leasehold_testkit::steps::{TTL, count_down, eventually};
 use std::time::Duration;
 use tokio::time::sleep;

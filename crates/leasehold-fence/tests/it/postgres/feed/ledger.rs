@@ -7,7 +7,7 @@ use leasehold::{
     BoxError, Term,
     feed::{Consumer, Handler, Record},
 };
-use leasehold_core::{
+use leasehold_core::internal::{
     feed::destination::{Destination, Key, Row},
     sync::lock,
 };

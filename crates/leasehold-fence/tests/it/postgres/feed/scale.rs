@@ -3,7 +3,7 @@
 use super::stage::{STALLED, STARTED, Stage};
 use crate::postgres::support::{ADAPTERS, Adapter, server};
 use futures_util::future::join_all;
-use leasehold_core::sync::lock;
+use leasehold_core::internal::sync::lock;
 use leasehold_testkit::steps::{TTL, count_down, eventually};
 use std::time::Duration;
 use tokio::time::{Instant, sleep};

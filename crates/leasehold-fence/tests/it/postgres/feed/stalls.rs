@@ -8,7 +8,7 @@ use crate::postgres::support::{Adapter, deadpool, server};
 use deadpool_postgres::Object;
 use futures_util::future::join_all;
 use leasehold::Node;
-use leasehold_core::feed::destination::Destination;
+use leasehold_core::internal::feed::destination::Destination;
 use leasehold_fence::postgres::{Database, Identifier, marks_sql};
 use leasehold_testkit::{
     Proxy,

@@ -1,7 +1,7 @@
 //! A stream of numbered records for each shard, and the check that a table has them once and in order.
 
 use crate::redis::connect;
-use leasehold_core::sync::lock;
+use leasehold_core::internal::sync::lock;
 use leasehold_testkit::{
     postgres::PostgresServer,
     redis::{Redis, RedisServer},

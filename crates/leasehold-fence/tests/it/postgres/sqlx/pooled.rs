@@ -6,7 +6,7 @@ use crate::postgres::{
     once::{first_slot, ready},
     support::{client, database, server},
 };
-use leasehold_core::feed::destination::{Destination, Key};
+use leasehold_core::internal::feed::destination::{Destination, Key};
 use leasehold_fence::{postgres::exactly_once, sqlx::TransactionError};
 use leasehold_testkit::{
     postgres::{PgBouncer, PgBouncerServer, PoolMode, PostgresServer},

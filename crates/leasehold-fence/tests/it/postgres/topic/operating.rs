@@ -3,7 +3,7 @@
 use super::stage::{APPLIED, Stage, url};
 use crate::postgres::support::{Adapter, client, server};
 use leasehold::topic::{Start, Topics};
-use leasehold_core::feed::topic::Log;
+use leasehold_core::internal::feed::topic::Log;
 use leasehold_testkit::{run_cases, steps::eventually};
 use std::time::Duration;
 use tokio_postgres::error::SqlState;

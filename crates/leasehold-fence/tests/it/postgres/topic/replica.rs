@@ -7,7 +7,7 @@ use leasehold::{
     feed::{Handler, Record},
     topic::{Event, Topics},
 };
-use leasehold_core::sync::lock;
+use leasehold_core::internal::sync::lock;
 use leasehold_fence::postgres;
 use leasehold_testkit::steps::{TTL, within};
 use std::sync::{Arc, Mutex};

@@ -4,7 +4,7 @@
 //! a record that ends its session. After many losses, the error says how to pass over the record, and an operator decides.
 
 use crate::feeds::feed::failure::Failure;
-use leasehold_core::feed::destination::{Cause, Session};
+use leasehold_core::internal::feed::destination::{Cause, Session};
 
 /// Whatever share of all transactions a network cuts, it does this by chance less than once in 200,000 times.
 const MAX_LOST: u32 = 10;

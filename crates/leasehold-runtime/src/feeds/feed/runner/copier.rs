@@ -16,8 +16,8 @@ use crate::{
 use futures_util::FutureExt;
 use leasehold_core::{
     BoxFuture,
-    feed::{
-        Record, Source,
+    feed::{Record, Source},
+    internal::feed::{
         destination::{Cause, Session},
         relay::{Due, MAX_COPIED_RECORDS, Queues, Round},
         topic::Offset,

@@ -27,11 +27,12 @@ use crate::{
 };
 use leasehold_core::{
     LeaseRecord, LostCause, Predecessor, ReplicaId, Standing, StoreError, TraceContext, WorkEnd,
-    handoff::{
-        Ask, Ending, HandoffId, HandoffMessage, MessageKind, Otherwise, Refusal, Step, To, Vacated, wire,
+    handoff::{Ending, HandoffId, Refusal, Step, To, Vacated},
+    internal::{
+        handoff::{Ask, HandoffMessage, MessageKind, Otherwise, wire},
+        sync::spawn_on,
+        term_end::{Event, Phase},
     },
-    sync::spawn_on,
-    term_end::{Event, Phase},
 };
 use std::{sync::Arc, time::Duration};
 use tokio::time::{Instant, sleep};

@@ -17,7 +17,10 @@ use super::{
     term::{HeldTerm, StopRequest},
 };
 use crate::{health::unfit::Unfit, node::stop_plan::StopPlan};
-use leasehold_core::{LostCause, Moment, sync::spawn_on, term_end::Phase};
+use leasehold_core::{
+    LostCause, Moment,
+    internal::{sync::spawn_on, term_end::Phase},
+};
 use std::time::Duration;
 use tokio::{
     sync::watch,

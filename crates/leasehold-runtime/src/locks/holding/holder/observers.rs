@@ -10,7 +10,8 @@ use crate::{
 };
 use leasehold_core::{
     Claim, Moment, ReplicaId, TraceContext,
-    handoff::{Ask, Ending, HandoffId, Otherwise, To},
+    handoff::{Ending, HandoffId, To},
+    internal::handoff::{Ask, Otherwise},
 };
 
 /// The recipients of a term's reports, and what they have been told.

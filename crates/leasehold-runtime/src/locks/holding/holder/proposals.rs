@@ -18,8 +18,11 @@ use crate::{
 };
 use leasehold_core::{
     Candidacy, LeaseName, ReplicaId,
-    handoff::{HandoffId, HandoffMessage, To, wire},
-    sync::{AbortOnDrop, spawn_on},
+    handoff::{HandoffId, To},
+    internal::{
+        handoff::{HandoffMessage, wire},
+        sync::{AbortOnDrop, spawn_on},
+    },
 };
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use tokio::{

@@ -8,8 +8,10 @@ use super::TermEvent;
 use crate::{node::context::Context, observe::standing::StandingFeed, support::reply::Callback, term::Term};
 use leasehold_core::{
     Claim, Moment, Timing,
-    handoff::Plan,
-    term_end::{SearchLimits, TermEnd},
+    internal::{
+        handoff::Plan,
+        term_end::{SearchLimits, TermEnd},
+    },
 };
 use std::time::Duration;
 

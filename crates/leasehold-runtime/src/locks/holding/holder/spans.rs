@@ -11,7 +11,8 @@ use crate::observe::{
 };
 use leasehold_core::{
     Claim, ReplicaId, WorkEnd,
-    handoff::{Ask, Ending, HandoffId, Kept, Step, To, Vacated},
+    handoff::{Ending, HandoffId, Kept, Step, To, Vacated},
+    internal::handoff::Ask,
 };
 use std::time::Duration;
 use tracing::Span;

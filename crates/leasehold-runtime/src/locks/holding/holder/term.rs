@@ -34,9 +34,12 @@ use crate::{
 };
 use leasehold_core::{
     Claim, LeaseRecord, LostCause, Moment, Predecessor, Release, ReleaseOptions, ReplicaId, Standing,
-    TraceContext, WorkEnd, WorkFailure,
-    sync::{AbortOnDrop, spawn_on},
-    term_end::{Action, Event, Phase, TermEnd},
+    TraceContext, WorkEnd,
+    internal::{
+        WorkFailure,
+        sync::{AbortOnDrop, spawn_on},
+        term_end::{Action, Event, Phase, TermEnd},
+    },
 };
 use ractor::{Actor, ActorCell, SpawnErr};
 use std::{sync::Arc, time::Duration};

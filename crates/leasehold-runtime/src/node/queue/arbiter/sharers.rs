@@ -29,8 +29,7 @@ use crate::node::queue::{
     seats::{Join, SeatId},
 };
 use leasehold_core::{
-    AttemptId, Moment, ReplicaId, StoreError, Timing,
-    campaign::Obstacle,
+    AttemptId, Moment, Obstacle, ReplicaId, StoreError, Timing,
     store::{ShareMode, SharedRecord},
 };
 use std::{collections::HashSet, time::Duration};

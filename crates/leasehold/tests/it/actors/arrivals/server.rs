@@ -8,12 +8,10 @@ use leasehold::{
     SharedStore,
     store::{
         Capabilities, DriverStore, Finding, StoreErrorKind,
-        driver::{
-            Collection, Driver, DriverError, Found, Key, Listed, Selection, Swap, Swapped, head::Head,
-            link::Limits,
-        },
+        driver::{Collection, Driver, DriverError, Found, Key, Listed, Selection, Swap, Swapped},
     },
 };
+use leasehold_core::internal::{head::Head, link::Limits};
 use std::{
     sync::{Arc, Mutex},
     time::Duration,

@@ -5,10 +5,11 @@ use leasehold::store::{
     Capabilities, Finding, StoreErrorKind,
     driver::{
         Collection, Driver, DriverError, Event, Found, Key, Listed, Selection, Subscription, Swap, Swapped,
-        Topic, head::Head,
+        Topic,
     },
     memory::{MemoryDriver, MemorySubscription},
 };
+use leasehold_core::internal::head::Head;
 use rand::{RngExt, SeedableRng, rngs::StdRng};
 use std::{
     collections::VecDeque,

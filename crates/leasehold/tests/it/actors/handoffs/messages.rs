@@ -6,7 +6,7 @@ use leasehold::{
     handoff::{Ending, HandoffId, To},
     store::{Message, Messages},
 };
-use leasehold_core::handoff::request::{self, News, Outcome, Request};
+use leasehold_core::internal::handoff::request::{self, News, Outcome, Request};
 use tokio::time::{sleep, timeout};
 
 /// Asks a replica by message, as somebody on another machine does, and reads what comes of it.

@@ -4,8 +4,8 @@ use crate::actors::stage::MS;
 use leasehold::{
     Fence, FencedError,
     resource::{Access, Resource},
-    store::fenced::compare,
 };
+use leasehold_core::fenced::compare;
 use std::{
     collections::{HashMap, HashSet},
     future::pending,

@@ -6,8 +6,8 @@ use leasehold::{
     BoxError, Fence, FencedError, HoldError, Stale, Term, Writer,
     observe::Happening,
     schedule::{AtLeastOnce, Run},
-    store::schedule::SlotOutcome,
 };
+use leasehold_core::schedule::SlotOutcome;
 use tokio::time::sleep;
 
 #[tokio::test(start_paused = true)]

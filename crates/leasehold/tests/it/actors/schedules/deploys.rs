@@ -5,11 +5,9 @@ use super::{MINUTE, Runs, minutely};
 use leasehold::{
     Node,
     schedule::{AtLeastOnce, Schedule},
-    store::{
-        StoreErrorKind, Verb,
-        schedule::{Ledger, change},
-    },
+    store::{StoreErrorKind, Verb},
 };
+use leasehold_core::schedule::{Ledger, change};
 use leasehold_testkit::Fault;
 use std::time::Duration;
 use tokio::time::sleep;

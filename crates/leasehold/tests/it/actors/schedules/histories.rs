@@ -13,10 +13,10 @@ use leasehold::{
     },
     store::{
         StoreErrorKind, Verb,
-        backoff::Backoff,
         driver::{Collection, Condition, Driver, Key, Swap},
     },
 };
+use leasehold_core::backoff::Backoff;
 use leasehold_testkit::Fault;
 use std::{
     sync::{Arc, Mutex, MutexGuard},

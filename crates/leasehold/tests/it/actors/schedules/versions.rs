@@ -5,11 +5,9 @@ use super::{MINUTE, Runs, impose, minutely, reports};
 use leasehold::{
     Node,
     schedule::{AtLeastOnce, AtMostOnce, Run, Schedule, Timetable},
-    store::{
-        StoreErrorKind, Verb,
-        schedule::{Ledger, change},
-    },
+    store::{StoreErrorKind, Verb},
 };
+use leasehold_core::schedule::{Ledger, change};
 use leasehold_testkit::Fault;
 use tokio::time::sleep;
 

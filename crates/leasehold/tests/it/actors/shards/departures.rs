@@ -11,7 +11,8 @@ use leasehold::{
 };
 use leasehold_core::{
     TraceContext,
-    handoff::{HandoffId, To, request},
+    handoff::{HandoffId, To},
+    internal::handoff::request,
 };
 use leasehold_testkit::{Fault, FaultyStore};
 use std::{future::pending, sync::Arc, time::Duration};

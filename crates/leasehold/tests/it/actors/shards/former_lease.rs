@@ -39,7 +39,7 @@ impl Drop for Running {
 
 impl Workers {
     fn record(&self) -> MutexGuard<'_, Record> {
-        leasehold_core::sync::lock(&self.0)
+        leasehold_core::internal::sync::lock(&self.0)
     }
 
     fn begin(&self, form: usize, term: &Term) -> Running {

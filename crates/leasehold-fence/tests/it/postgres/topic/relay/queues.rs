@@ -8,7 +8,7 @@ use super::{
     stage::{Stage, url},
 };
 use crate::postgres::support::{Adapter, client, server};
-use leasehold_core::feed::{
+use leasehold_core::internal::feed::{
     relay::{Outcome, Queues, Round},
     topic::{Log, random_id},
 };

@@ -6,7 +6,7 @@ use super::{
     rounds::HOUR,
 };
 use leasehold::{BoxError, relay::Call, topic::Topics};
-use leasehold_core::sync::lock;
+use leasehold_core::internal::sync::lock;
 use leasehold_testkit::{
     postgres::PostgresServer,
     steps::{count_down, eventually},

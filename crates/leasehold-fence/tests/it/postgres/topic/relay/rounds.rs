@@ -6,7 +6,7 @@ use super::{
     stage::{Stage, url},
 };
 use leasehold::{FencedError, LeaseGuard};
-use leasehold_core::feed::{
+use leasehold_core::internal::feed::{
     destination::Row,
     relay::{Delivery, Due, Failure, Outcome, Queues, Round, Status},
     topic::Shard,

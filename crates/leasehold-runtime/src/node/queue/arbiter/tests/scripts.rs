@@ -10,8 +10,7 @@ use crate::node::queue::{
     place::Source,
 };
 use leasehold_core::{
-    Candidacy, LeaseRecord, LeaseState, Moment, ReplicaId, StoreError, StoreErrorKind, Verb,
-    campaign::Obstacle,
+    Candidacy, LeaseRecord, LeaseState, Moment, Obstacle, ReplicaId, StoreError, StoreErrorKind, Verb,
     store::ShareMode::{BeginOnly, JoinOrBegin},
 };
 use std::time::Duration;

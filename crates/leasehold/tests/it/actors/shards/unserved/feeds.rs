@@ -5,8 +5,8 @@ use leasehold::{
     BoxError, Election, Node, Term,
     extension::{Health, Unfit},
     shards::Shards,
-    store::sync::{AbortOnDrop, spawn},
 };
+use leasehold_core::internal::sync::{AbortOnDrop, spawn};
 use leasehold_testkit::{Fault, Faults, FaultyStore};
 use std::{
     collections::BTreeMap,
