@@ -36,10 +36,10 @@ use bytes::Bytes;
 use columns::Columns;
 use futures_util::future::BoxFuture;
 use history::{Head, NewEntry};
-use leasehold::shards::Layout;
 use leasehold_core::{
     AttemptId, WallClock, backoff::Backoff, driver::address::normalize, internal::link::backoff,
 };
+use leasehold_runtime::shards::Layout;
 use messages::{Backlog, Found, Mail, MessageSearch, PageRead, Rows, TaskSearch};
 use retention::{Corrected, ExpiryStep};
 use std::{

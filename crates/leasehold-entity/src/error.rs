@@ -1,7 +1,7 @@
 //! The errors of this crate. Calls fail with a [`CallError`](leasehold_service::CallError) instead.
 
-use leasehold::{Lost, shards::ShardsError};
 use leasehold_core::{Stale, causes};
+use leasehold_runtime::{Lost, shards::ShardsError};
 use leasehold_service::{NetworkError, Reason};
 use std::{error::Error, fmt::Display};
 

@@ -16,8 +16,8 @@ use crate::{
         retention::{Corrected, ExpiryStep},
     },
 };
-use leasehold::shards::Layout;
 use leasehold_core::WallClock;
+use leasehold_runtime::shards::Layout;
 use std::{sync::Arc, time::Duration};
 use tokio::time::sleep;
 

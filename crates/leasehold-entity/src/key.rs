@@ -70,7 +70,7 @@ use cache::CacheKey;
 use call::Call;
 use driver::Driver;
 use futures_util::future::BoxFuture;
-use leasehold::{
+use leasehold_runtime::{
     BoxError, Term,
     extension::{Handler, Input},
     ractor::ActorRef,

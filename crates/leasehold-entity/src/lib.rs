@@ -64,10 +64,6 @@
 // Only the database drivers read the fields of a commit batch, so these are unused without a driver.
 #![cfg_attr(not(any(feature = "sqlite", feature = "postgres")), allow(dead_code))]
 
-// The facade depends on this crate, so here `leasehold` is the runtime, which the facade re-exports.
-#[doc(hidden)]
-pub extern crate leasehold_runtime as leasehold;
-
 // A request passes through the layers `api`, `key`, `shard`, `commit` and `database`. No layer imports an
 // earlier one. The headers of `key.rs` and `shard.rs` follow a turn and a message through them.
 mod api;
@@ -98,9 +94,6 @@ pub use api::{
     watch::{Progress, Update, Watch},
 };
 pub use error::{ServeError, StorageError};
-
-#[doc(hidden)]
-pub use leasehold_service as service;
 
 /// What a service with entities usually imports: `use leasehold::entity::prelude::*;`. It replaces the prelude
 /// of `leasehold::service`.

@@ -46,8 +46,8 @@ use crate::{
     lock,
 };
 use due::Source;
-use leasehold::{BoxError, Term, extension::Input, ractor::ActorRef};
 use leasehold_core::EndReason;
+use leasehold_runtime::{BoxError, Term, extension::Input, ractor::ActorRef};
 use leasehold_service::{Reason, extension::Outlet};
 use std::{
     sync::{Arc, OnceLock, Weak},

@@ -3,8 +3,8 @@
 //! An entity is a virtual actor whose messages and tasks are queued in a database. The queued work is counted
 //! for each group of shards.
 
-use leasehold::LeaseName;
 use leasehold_core::{Clock, Moment, internal::sync::lock};
+use leasehold_runtime::LeaseName;
 use opentelemetry::{
     KeyValue,
     metrics::{AsyncInstrument, Meter},

@@ -5,8 +5,8 @@
 //! A process may read thousands of partitions. So only one that is stalled or late has a series of its own, with
 //! the label `source`. The others share a series, which has their maximum. No limit can thus hide a stall.
 
-use leasehold::{LeaseName, ReplicaId};
 use leasehold_core::{Clock, Moment, internal::sync::lock};
+use leasehold_runtime::{LeaseName, ReplicaId};
 use opentelemetry::{
     KeyValue,
     metrics::{AsyncInstrument, Meter},

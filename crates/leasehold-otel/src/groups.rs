@@ -2,8 +2,8 @@
 //!
 //! Each shard is a lease, whose name begins with the prefix of its group.
 
-use leasehold::{LeaseName, ReplicaId};
 use leasehold_core::internal::sync::lock;
+use leasehold_runtime::{LeaseName, ReplicaId};
 use opentelemetry::KeyValue;
 use std::{
     collections::HashMap,

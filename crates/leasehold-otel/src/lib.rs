@@ -46,9 +46,6 @@
 
 #![cfg_attr(docsrs, feature(doc_cfg))]
 
-// The facade depends on this crate, so here `leasehold` is the runtime, which the facade re-exports.
-extern crate leasehold_runtime as leasehold;
-
 #[doc(hidden)]
 pub mod background_writer;
 mod backlogs;

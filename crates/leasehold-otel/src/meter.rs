@@ -15,13 +15,13 @@ use crate::{
     positions::Positions,
     schedules::ScheduleGauges,
 };
-use leasehold::{
+use leasehold_core::Clock;
+use leasehold_runtime::{
     LeaseName,
     handoff::Step,
     observe::{Event, Happening, Measurement},
     schedule::{Slot, SlotOutcome},
 };
-use leasehold_core::Clock;
 use opentelemetry::{KeyValue, metrics};
 use std::{sync::Arc, time::Duration};
 

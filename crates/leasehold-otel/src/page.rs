@@ -9,7 +9,7 @@ use axum::{
     response::IntoResponse,
     routing::get,
 };
-use leasehold::extension::ProbeResult;
+use leasehold_runtime::extension::ProbeResult;
 use prometheus::{Encoder, Registry, TEXT_FORMAT, TextEncoder};
 use std::{
     fmt::Write,

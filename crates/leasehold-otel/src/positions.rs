@@ -4,8 +4,8 @@
 //! period of leadership, identified by its fencing token (`fence`). A *position* is a snapshot of whether one
 //! replica leads one lease.
 
-use leasehold::{LeaseName, ReplicaId, extension::Vitals};
 use leasehold_core::{Clock, Moment, internal::sync::lock};
+use leasehold_runtime::{LeaseName, ReplicaId, extension::Vitals};
 use opentelemetry::KeyValue;
 use std::{
     collections::HashMap,

@@ -4,7 +4,7 @@ use crate::{
     propagator::{LinkTo, context_of},
     sampler::{FORCED_ROOT, is_leader_change},
 };
-use leasehold::extension::truncate;
+use leasehold_runtime::extension::truncate;
 use opentelemetry::{
     Context, KeyValue, SpanId, Value,
     trace::{Event, Span as _, TraceContextExt},

@@ -2,8 +2,8 @@
 //! variables.
 
 use axum::http::HeaderMap;
-use leasehold::observe::Propagator;
 use leasehold_core::TraceContext;
+use leasehold_runtime::observe::Propagator;
 use opentelemetry::{
     Context, SpanId, TraceFlags, TraceId, global,
     trace::{SpanContext, TraceContextExt, TraceState},

@@ -35,7 +35,7 @@ pub(crate) const FORCED_ROOT: &str = "leasehold.forced_root";
 /// further spans as if they were roots. This limit prevents a loop that a worker spawns at its start from
 /// being sampled for the whole term.
 ///
-/// It also keeps the span `feed.batch` of a [consumer](leasehold::feed::Consumer) if one of its records is from
+/// It also keeps the span `feed.batch` of a [consumer](leasehold_runtime::feed::Consumer) if one of its records is from
 /// a sampled trace, so that you can follow that record. It adds at most 10 such spans a second, or a busy feed
 /// would fill the exporter's queue. The inner sampler decides on their descendants.
 ///

@@ -1,7 +1,7 @@
 //! The last reported state of each schedule, from which its gauges are computed.
 
-use leasehold::{LeaseName, ReplicaId};
 use leasehold_core::internal::sync::lock;
+use leasehold_runtime::{LeaseName, ReplicaId};
 use opentelemetry::KeyValue;
 use std::{
     collections::HashMap,

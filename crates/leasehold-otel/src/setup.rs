@@ -6,8 +6,8 @@ use crate::{
     environment::{Environment, Route, Signal, Warnings},
     error::SetupError,
 };
-use leasehold::ReplicaId;
 use leasehold_core::{BootClock, Clock};
+use leasehold_runtime::ReplicaId;
 use opentelemetry::{
     KeyValue,
     metrics::{Meter, MeterProvider},
@@ -161,7 +161,7 @@ impl Setup {
     /// leadership, because a waiting replica can serve requests too.
     ///
     /// Until `/readyz` has first answered 200, it also waits for each election and group that keeps warm to
-    /// [warm up](leasehold::Election::warmed_up). So let `ready` return `false` until you have started those.
+    /// [warm up](leasehold_runtime::Election::warmed_up). So let `ready` return `false` until you have started those.
     /// A `Replica` of `leasehold::service` does that for you, from the moment at which it gets this telemetry, and
     /// waits for the warm-ups even if `/readyz` has answered 200 before.
     pub fn ready(mut self, ready: impl Fn() -> bool + Send + Sync + 'static) -> Self {

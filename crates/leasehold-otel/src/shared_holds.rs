@@ -2,8 +2,8 @@
 //!
 //! A shared hold is one use of a lease in shared mode, like a read guard of a read-write lock.
 
-use leasehold::LeaseName;
 use leasehold_core::internal::sync::lock;
+use leasehold_runtime::LeaseName;
 use opentelemetry::{KeyValue, metrics::AsyncInstrument};
 use std::{
     collections::HashMap,

@@ -15,7 +15,7 @@ use crate::{
     sampler::KeepLeaderChanges,
 };
 use futures_util::FutureExt;
-use leasehold::{Node, NodeBuilder, shutdown::Signals};
+use leasehold_runtime::{Node, NodeBuilder, shutdown::Signals};
 use opentelemetry::{metrics::MeterProvider, trace::TracerProvider};
 use opentelemetry_sdk::{
     Resource,
@@ -141,7 +141,7 @@ impl Telemetry {
             let expects_spans = !setup.disabled && setup.level >= LevelFilter::INFO;
             let propagator = Arc::new(W3c { should_warn: expects_spans.into() });
             // The producer of a topic needs no node.
-            leasehold::extension::register_propagator(Arc::<W3c>::downgrade(&propagator));
+            leasehold_runtime::extension::register_propagator(Arc::<W3c>::downgrade(&propagator));
             telemetry.propagator = Some(propagator);
         }
         if setup.has_external_traces && telemetry.keeps_leader_changes(&setup) {
@@ -446,7 +446,7 @@ impl Telemetry {
         let cause = match Signals::install() {
             Ok(mut signals) => tokio::select! {
                 outcome = &mut work => {
-                    leasehold::extension::set_shutdown_trigger(node, "its work has ended");
+                    leasehold_runtime::extension::set_shutdown_trigger(node, "its work has ended");
                     Ok(StopCause::WorkEnded(outcome))
                 }
                 () = signals.wait_to_stop(node) => Ok(StopCause::Signal),
@@ -463,7 +463,7 @@ impl Telemetry {
             let (drained_tx, drained_rx) = oneshot::channel::<()>();
             let drain = timeout(within, work).map(|_| drop(drained_tx));
             let _ = tokio::join!(
-                leasehold::extension::shutdown_beside(node, within, drained_rx.map(drop)),
+                leasehold_runtime::extension::shutdown_beside(node, within, drained_rx.map(drop)),
                 drain
             );
         } else if is_work_running {

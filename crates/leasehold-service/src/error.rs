@@ -1,7 +1,7 @@
 //! The errors of calls, subscriptions, publishing and network setup.
 
-use leasehold::{ElectError, ReplicaId, shards::ShardsError};
 use leasehold_core::{NameError, StoreError};
+use leasehold_runtime::{ElectError, ReplicaId, shards::ShardsError};
 use serde::{Deserialize, Serialize};
 use std::{io, path::PathBuf};
 

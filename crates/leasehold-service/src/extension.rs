@@ -19,7 +19,7 @@ use crate::{
     CallError, Event, Gap, Network, NetworkError, Protocol, Proxy, Reason, Sharded, Subscription, Transport,
     method::Descriptor, proxy::RequestKind, server::Adapter,
 };
-use leasehold::{
+use leasehold_runtime::{
     Node, Term,
     extension::{HandlerActor, Unfit},
     shards::{Layout, Shards, ShardsBuilder},

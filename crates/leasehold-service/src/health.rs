@@ -2,7 +2,7 @@
 //! handoff can be called.
 //!
 //! A replica that cannot be called is *unfit*, and leads only if no other can. This module checks the
-//! certificate and makes the test connections. [`Witnesses`](leasehold::extension::Witnesses) decides whom to
+//! certificate and makes the test connections. [`Witnesses`](leasehold_runtime::extension::Witnesses) decides whom to
 //! dial, and what the results mean.
 
 use crate::{
@@ -14,12 +14,12 @@ use futures_util::{
     FutureExt,
     future::{BoxFuture, WeakShared, select_ok},
 };
-use leasehold::{
+use leasehold_core::AttemptId;
+use leasehold_runtime::{
     Node, ReplicaId,
     extension::{Health, Instruments, Unfit},
     presence::Address,
 };
-use leasehold_core::AttemptId;
 use std::{
     collections::HashMap,
     future::pending,

@@ -22,11 +22,11 @@ use crate::{
     wire::{self, prefix::MAX_NAME_BYTES},
 };
 use bytes::Bytes;
-use leasehold::{
+use leasehold_core::{AttemptId, Claim, GrantWriter, Moment};
+use leasehold_runtime::{
     Fence, LeaseName, ReplicaId, TokioClock,
     extension::{Handler, Instruments},
 };
-use leasehold_core::{AttemptId, Claim, GrantWriter, Moment};
 use serde::{Deserialize, Deserializer, Serialize, de::DeserializeOwned};
 use std::{borrow::Cow, fmt, sync::Arc};
 use tokio::{sync::oneshot, time::Instant};

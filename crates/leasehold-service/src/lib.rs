@@ -59,10 +59,6 @@
 
 #![cfg_attr(docsrs, feature(doc_cfg))]
 
-// The facade depends on this crate, so here `leasehold` is the runtime, which the facade re-exports.
-#[doc(hidden)]
-pub extern crate leasehold_runtime as leasehold;
-
 mod budget;
 mod error;
 #[doc(hidden)]
@@ -104,7 +100,7 @@ pub mod prelude {
         CallError, Network, Partitioned, Proxy, Publisher, Replica, Reply, Sharded, Stopping, Transport,
         call, protocol,
     };
-    pub use leasehold::{
+    pub use leasehold_runtime::{
         BoxError, Node, Term, Tree,
         ractor::{Actor, ActorRef},
     };

@@ -7,7 +7,7 @@ use crate::{
     server::{Adapter, ServedGroup, Server, ServiceSettings, ServiceWorker, listener},
 };
 use futures_util::future::{BoxFuture, OptionFuture};
-use leasehold::{
+use leasehold_runtime::{
     Election, ElectionBuilder, LeaseName, Node, RosterEntry, Term, Tree, WorkResult, Worker,
     extension::{self, Health, Unfit},
     presence::Address,
@@ -198,7 +198,7 @@ impl Network {
     /// [notices](ServiceMessage::notice).
     ///
     /// So a handler of the root must not wait for `quiescing`. A call must not wait for the progress of a
-    /// [consumer](leasehold::feed::Consumer) either, which begins no batch during the whole stop.
+    /// [consumer](leasehold_runtime::feed::Consumer) either, which begins no batch during the whole stop.
     ///
     /// # Errors
     /// Like [`serve_actor`](Self::serve_actor).

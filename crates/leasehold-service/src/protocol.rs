@@ -1,6 +1,6 @@
 //! The traits and macros with which users declare a protocol.
 
-use leasehold::Notice;
+use leasehold_runtime::Notice;
 use serde::{Serialize, de::DeserializeOwned};
 
 /// The types that a service and its callers share. They are serialized as JSON, even within one process.

@@ -55,7 +55,7 @@ use crate::{
 };
 use bytes::Bytes;
 use http::Uri;
-use leasehold::LeaseName;
+use leasehold_runtime::LeaseName;
 use leases::Leases;
 use locator::KeyLocator;
 use payload::Payload;

@@ -8,10 +8,10 @@ mod startup;
 use crate::{Network, TARGET, Transport, lock, readiness::Probe};
 use environment::Environment;
 use futures_util::{FutureExt, future::Shared};
-use leasehold::{
+use leasehold_core::{SystemWallClock, WallClock};
+use leasehold_runtime::{
     BoxError, MemoryStore, Node, Stopped, TestWallClock, TokioClock, WorkResult, shutdown::Signals,
 };
-use leasehold_core::{SystemWallClock, WallClock};
 use startup::Startup;
 use std::{
     any::Any,
@@ -233,7 +233,7 @@ impl Replica {
         let mut node_builder = if environment.has_renewal_thread {
             Box::pin(Node::with_renewal_thread(&environment.store)).await?
         } else {
-            Node::builder(Box::pin(leasehold::connect(&environment.store)).await?)
+            Node::builder(Box::pin(leasehold_runtime::connect(&environment.store)).await?)
         };
         let resource = open.await?;
         if let Some(id) = environment.replica {
@@ -299,7 +299,7 @@ impl Replica {
     ///
     /// `server` is called once, with a future that resolves when shutdown begins. Bind the server's listener
     /// first, because the replica can be [ready](Self::readiness) from this call on, once the elections
-    /// and groups that keep warm have [warmed up](leasehold::Election::warmed_up). If you have no
+    /// and groups that keep warm have [warmed up](leasehold_runtime::Election::warmed_up). If you have no
     /// server, pass `|stopping| stopping`.
     ///
     /// # Examples
@@ -366,9 +366,9 @@ impl Replica {
         let (early_exit, failure) = tokio::select! {
             biased;
             () = self.wait_for_signal_and_delay(&mut signals) => (None, None),
-            result = leasehold::extension::shutdown_on_failure(&self.node, within, end_readiness) => (None, result.err()),
+            result = leasehold_runtime::extension::shutdown_on_failure(&self.node, within, end_readiness) => (None, result.err()),
             exit = &mut serve => {
-                leasehold::extension::set_shutdown_trigger(&self.node, "its server has ended");
+                leasehold_runtime::extension::set_shutdown_trigger(&self.node, "its server has ended");
                 (Some(exit), None)
             }
         };
@@ -389,7 +389,8 @@ impl Replica {
             let handoff_delay = HANDOFF_DELAY.min(within / 4);
             let server_ended = drain_rx.map(drop).shared();
             let _ = timeout(handoff_delay, server_ended.clone()).await;
-            leasehold::extension::shutdown_beside(&self.node, within - handoff_delay, server_ended).await
+            leasehold_runtime::extension::shutdown_beside(&self.node, within - handoff_delay, server_ended)
+                .await
         };
         let (server_exit, stopped) = tokio::join!(drain, hand_over);
         if server_exit.is_none() {

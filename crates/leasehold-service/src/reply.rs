@@ -16,8 +16,8 @@ use crate::{
     wire::{self, Metadata},
 };
 use bytes::Bytes;
-use leasehold::extension::json;
 use leasehold_core::Grant;
+use leasehold_runtime::extension::json;
 use serde::{
     Deserialize, Deserializer, Serialize, Serializer,
     de::{Error, IgnoredAny, Unexpected},

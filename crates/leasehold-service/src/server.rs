@@ -31,12 +31,12 @@ use crate::{
 use admission::Admission;
 use bytes::Bytes;
 use futures_util::stream::BoxStream;
-use leasehold::{
+use leasehold_core::{AttemptId, EndReason};
+use leasehold_runtime::{
     LeaseName, Node, ReplicaId, Term,
     extension::{Instruments, Witnesses},
     shards::Layout,
 };
-use leasehold_core::{AttemptId, EndReason};
 use reader::EncodedBatch;
 use std::{
     collections::{BTreeMap, HashMap, VecDeque},

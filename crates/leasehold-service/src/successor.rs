@@ -15,13 +15,13 @@
 //! `GROUP/members`, and [`ring`] and [`health`] for reachability.
 
 use crate::{Network, NetworkError, Reason};
-use leasehold::{
+use leasehold_core::{AttemptId, Candidacy, StoreError};
+use leasehold_runtime::{
     LeaseName, Node, ReplicaId, RosterEntry, StoreHandle,
     extension::{Health, Ring},
     presence::Share,
     shards::Layout,
 };
-use leasehold_core::{AttemptId, Candidacy, StoreError};
 use std::time::Duration;
 
 /// How long the entry of a replica that has crashed can still mislead callers. It is well within the default

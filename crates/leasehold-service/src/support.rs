@@ -16,5 +16,5 @@ pub(crate) const REMIND_EVERY: Duration = Duration::from_secs(60);
 
 /// Marks `span` as failed with `error`.
 pub(crate) fn record_error(span: &tracing::Span, error: &CallError) {
-    leasehold::extension::record_error(span, error.reason().kind(), error);
+    leasehold_runtime::extension::record_error(span, error.reason().kind(), error);
 }

@@ -22,8 +22,8 @@ mod window;
 
 use crate::{CallError, Reason};
 use bytes::{Buf, BufMut, Bytes};
-use leasehold::{Fence, LeaseName, ReplicaId, extension::json};
 use leasehold_core::{AttemptId, TraceContext};
+use leasehold_runtime::{Fence, LeaseName, ReplicaId, extension::json};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -22,7 +22,7 @@ use crate::{
     error::truncate_error,
     lock,
 };
-use leasehold::{BoxError, Term};
+use leasehold_runtime::{BoxError, Term};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use std::{
     collections::{BTreeSet, HashSet},

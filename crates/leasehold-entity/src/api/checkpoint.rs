@@ -19,10 +19,9 @@ use crate::{
     database::{CHECKPOINT, Read, Record, State, Table, retry_pauses},
     shard::lease_store::{LeaseStore, Scope},
 };
-use leasehold::{
+use leasehold_runtime::{
     Semaphore, Term,
-    extension::json,
-    extension::{self, StopRequest},
+    extension::{self, StopRequest, json},
 };
 use serde::{Serialize, de::DeserializeOwned};
 use std::{
@@ -49,7 +48,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// survives a crash. Only the term that has claimed it last can save it. Created by [`Storage::checkpoint`].
 ///
 /// A save is a commit of its own, so the work since the last one is done again after a crash. To read a feed into
-/// your own tables, use a [`Consumer`](leasehold::feed::Consumer) instead, which commits each batch together with
+/// your own tables, use a [`Consumer`](leasehold_runtime::feed::Consumer) instead, which commits each batch together with
 /// its offset.
 ///
 /// ```

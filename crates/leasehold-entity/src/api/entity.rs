@@ -11,8 +11,8 @@ use crate::{
     database::messages::Due,
     key::{CallId, handler::AlarmChange},
 };
-use leasehold::{BoxError, extension::json};
 use leasehold_core::AttemptId;
+use leasehold_runtime::{BoxError, extension::json};
 use leasehold_service::Protocol;
 use serde::{Serialize, de::DeserializeOwned};
 use std::{

@@ -18,12 +18,12 @@ use crate::{
     shard::{Applicant, Kind, Services, Settings, lease_store::Scope},
 };
 use futures_util::future::BoxFuture;
-use leasehold::{
+use leasehold_core::{AttemptId, Candidacy};
+use leasehold_runtime::{
     LeaseName, Node, ReplicaId, RosterEntry, Term,
     extension::{Instruments, Unfit},
     shards::{Layout, Shards, ShardsBuilder},
 };
-use leasehold_core::{AttemptId, Candidacy};
 use leasehold_service::{Network, NetworkError, extension};
 use std::{any::TypeId, fmt, sync::Arc, time::Duration};
 use tokio::sync::watch;

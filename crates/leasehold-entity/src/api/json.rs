@@ -3,7 +3,7 @@
 
 use crate::MAX_JSON_BYTES;
 use bytes::Bytes;
-use leasehold::extension::json;
+use leasehold_runtime::extension::json;
 use serde::{Serialize, de::DeserializeOwned};
 
 /// The initial capacity of a buffer for JSON whose length is unknown, as in `serde_json::to_vec`.

@@ -9,7 +9,7 @@
 
 use super::dropped::Blank;
 use crate::{TARGET, lock};
-use leasehold::{LeaseName, extension::Instruments};
+use leasehold_runtime::{LeaseName, extension::Instruments};
 use std::{collections::BTreeSet, sync::Mutex};
 
 /// How many different mismatches are logged or reported per entity kind. Their names come from stored data,

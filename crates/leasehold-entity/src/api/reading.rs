@@ -10,7 +10,7 @@ use super::{
     refused::{ParsedRow, read_row},
 };
 use crate::{Entity, Task, database::State, error::with_causes};
-use leasehold::extension::json;
+use leasehold_runtime::extension::json;
 use leasehold_service::Protocol;
 use serde::{
     Serialize,

@@ -2,7 +2,7 @@
 //! start here.
 
 use crate::{Entities, Entity, Host, ServeError, Storage};
-use leasehold::{BoxError, Node, shards::ShardsBuilder};
+use leasehold_runtime::{BoxError, Node, shards::ShardsBuilder};
 use leasehold_service::{self as service, Network, is_started_by_cargo, variable};
 use std::ops::{Deref, DerefMut};
 

@@ -37,8 +37,8 @@ use crate::{
 };
 use bytes::Bytes;
 use futures_util::{FutureExt, future::BoxFuture};
-use leasehold::extension::panic_text;
 use leasehold_core::WallClock;
+use leasehold_runtime::extension::panic_text;
 use leasehold_service::{
     Protocol, Reason,
     extension::{HeldReply, KeyedCall, variant},

@@ -10,8 +10,8 @@ use crate::{
         lease_store::{LeaseStore, LeaseStores},
     },
 };
-use leasehold::Fence;
 use leasehold_core::{SharedStore, driver::address::normalize};
+use leasehold_runtime::Fence;
 use std::{
     fmt,
     sync::{Arc, Mutex, Weak},
@@ -92,7 +92,7 @@ pub(super) struct FinishedSend {
 }
 
 impl Storage {
-    /// Opens a database. Addresses are those of the [stores](leasehold::connect).
+    /// Opens a database. Addresses are those of the [stores](leasehold_runtime::connect).
     ///
     /// * `postgres://…`, with the feature `postgres`. The tables must be [installed](Self::install), unless
     ///   the address has `migrate=true`. They are in the schema `leasehold_entity`, or with `schema=NAME` in

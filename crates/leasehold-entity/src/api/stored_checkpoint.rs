@@ -13,7 +13,7 @@ use crate::{
     commit::new_sequence,
     database::{CHECKPOINT, Database, Fault, FaultKind, Part, Read, Record, State, Table, checkpoints},
 };
-use leasehold::LeaseName;
+use leasehold_runtime::LeaseName;
 use serde::{Serialize, de::DeserializeOwned};
 use std::sync::Arc;
 

@@ -3,7 +3,7 @@
 
 use super::{entity::LONGEST_DELAY, runner::Setup};
 use crate::{Entity, TARGET, key::handler::RunContext, lock};
-use leasehold::{BoxError, extension::json};
+use leasehold_runtime::{BoxError, extension::json};
 use leasehold_service::Protocol;
 use serde::{Serialize, de::DeserializeOwned};
 use std::{fmt, sync::Arc, time::Duration};

@@ -10,7 +10,7 @@ use super::{
 };
 use crate::MAX_JSON_BYTES;
 use bytes::Bytes;
-use leasehold::extension::json;
+use leasehold_runtime::extension::json;
 use serde::{Serialize, de::DeserializeOwned};
 
 /// The row that a write replaces.

@@ -31,8 +31,8 @@ use crate::{
     StorageError, TARGET,
     database::{Database, Fault, FaultKind, Part, UnwrittenPart, retry_pauses},
 };
-use leasehold::extension::Instruments;
 use leasehold_core::backoff::Backoff;
+use leasehold_runtime::extension::Instruments;
 use std::{
     sync::{Arc, atomic::Ordering::SeqCst},
     time::Duration,
@@ -104,7 +104,7 @@ struct Batcher<'a> {
 fn log_rejection(change: &Change, error: &str) {
     let lease = change.lease();
     if let Some(instruments) = change.owner.instruments() {
-        leasehold::log_or_count!(
+        leasehold_runtime::log_or_count!(
             warn, target: TARGET, instruments.incidents(), lease, cause: error,
             "the database has rejected a change", error
         );
@@ -299,7 +299,7 @@ impl<'a> Batcher<'a> {
             change.span.follows_from(&span);
         }
         if let Err(fault) = &answer {
-            leasehold::extension::record_error(&span, "database", &fault.why);
+            leasehold_runtime::extension::record_error(&span, "database", &fault.why);
         }
 
         // The success of an empty request is not counted, because it can succeed while all real ones fail.

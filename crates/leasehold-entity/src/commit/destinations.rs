@@ -17,7 +17,7 @@ use crate::{
     },
     lock,
 };
-use leasehold::{LeaseName, shards::Layout};
+use leasehold_runtime::{LeaseName, shards::Layout};
 use std::{
     collections::{HashMap, HashSet},
     sync::{Arc, Mutex, Weak},

@@ -10,7 +10,7 @@
 
 use crate::{TARGET, database::Fault, lock};
 use futures_util::FutureExt;
-use leasehold::extension::{Unfit, Watchdog};
+use leasehold_runtime::extension::{Unfit, Watchdog};
 use std::{
     collections::BTreeMap,
     panic::AssertUnwindSafe,

@@ -22,8 +22,8 @@ use crate::{
     StorageError, TARGET,
     database::{CHECKPOINT, OwnerRow, Part, Read, Record, Table},
 };
-use leasehold::{Fence, Term, extension::Instruments};
 use leasehold_core::Stale;
+use leasehold_runtime::{Fence, Term, extension::Instruments};
 use leasehold_service::extension::Outlet;
 use std::sync::{
     Arc,

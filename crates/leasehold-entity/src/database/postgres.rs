@@ -37,12 +37,12 @@ use bytes::Bytes;
 use clock::DatabaseClock;
 use functions::{Function, Functions};
 use futures_util::FutureExt;
-use leasehold::shards::Layout;
 use leasehold_core::{StoreErrorKind, WallClock};
 use leasehold_postgres::{
     Config,
     extension::{Failure, Query},
 };
+use leasehold_runtime::shards::Layout;
 use md5::{Digest, Md5};
 use sessions::Session;
 use std::{

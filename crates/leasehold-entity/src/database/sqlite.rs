@@ -25,8 +25,8 @@ use super::{
 };
 use crate::{StorageError, lock};
 use bytes::Bytes;
-use leasehold::shards::Layout;
 use leasehold_core::{BootClock, Clock, SystemWallClock, TestWallClock, WallClock};
+use leasehold_runtime::shards::Layout;
 use leasehold_sqlite::{Config, SqliteStore};
 use rusqlite::{
     CachedStatement, Connection, ErrorCode, OpenFlags, OptionalExtension, Params, Row, TransactionBehavior,

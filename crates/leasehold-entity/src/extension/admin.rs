@@ -46,7 +46,7 @@ use crate::{
     },
     key::receipt::KEEP_RECEIPT,
 };
-use leasehold::{LeaseName, shards::Layout};
+use leasehold_runtime::{LeaseName, shards::Layout};
 use serde::de::IgnoredAny;
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -15,8 +15,8 @@ use crate::{
     },
 };
 use futures_util::future::BoxFuture;
-use leasehold::shards::Layout;
 use leasehold_core::WallClock;
+use leasehold_runtime::shards::Layout;
 use std::{fmt, sync::Arc};
 use tokio::sync::oneshot;
 

@@ -19,8 +19,8 @@ use crate::{
     shard::{CrashCounts, LONGEST_PAUSE, PageRequest, PageTicket, Shard, Suspect},
 };
 use bytes::Bytes;
-use leasehold::log_or_count;
 use leasehold_core::AttemptId;
+use leasehold_runtime::log_or_count;
 use leasehold_service::Reason;
 use std::{sync::Arc, time::Duration};
 use tokio::{sync::watch, time::sleep};

@@ -10,7 +10,7 @@ use crate::{
     lock,
     shard::{Kind, Takeover},
 };
-use leasehold::{extension::Instruments, shards::Layout};
+use leasehold_runtime::{extension::Instruments, shards::Layout};
 use std::{
     sync::{
         Arc, Mutex, Weak,

@@ -28,8 +28,8 @@ use crate::{
     error::turn_error,
     shard::{Shard, Suspect},
 };
-use leasehold::extension::OwnedSpan;
 use leasehold_core::AttemptId;
+use leasehold_runtime::extension::OwnedSpan;
 use leasehold_service::{Reason, extension::Estimate};
 use pages::OpenPage;
 use room::{PollPermit, PreparedTurn};
@@ -451,7 +451,7 @@ impl Driver {
             Err(Reason::NotReady | Reason::Database(_)) => return,
             Err(reason) => reason,
         };
-        leasehold::extension::record_error(span, reason.kind(), reason);
+        leasehold_runtime::extension::record_error(span, reason.kind(), reason);
         self.report(work, span, "failed", took);
     }
 

@@ -210,7 +210,7 @@ impl TaskRun {
             Err(TaskError::Failed(error)) => error,
             // Another version of the program may be able to read the task, so no failure is counted.
             Err(TaskError::Unreadable(error)) => {
-                leasehold::extension::record_error(span, "unreadable", &error);
+                leasehold_runtime::extension::record_error(span, "unreadable", &error);
                 log_postponed(&self.keys.shard, row, &error);
                 let pause = row::unreadable_pause(row, kind.backend.database.clock().time());
                 self.commit_pause(|| row::postpone(key, row, &error, pause, AttemptId::random)).await;
@@ -220,9 +220,9 @@ impl TaskRun {
 
         let lease = owner.term.name();
         let failures = row.failures.saturating_add(1);
-        leasehold::extension::record_error(span, "failed", &error);
+        leasehold_runtime::extension::record_error(span, "failed", &error);
         let cause = format!("{task}: {error}");
-        leasehold::log_or_count!(
+        leasehold_runtime::log_or_count!(
             warn, target: TARGET, kind.instruments.incidents(), lease, cause: cause,
             "a task has failed, and will run again", task, error, failures
         );

@@ -32,7 +32,7 @@ use crate::{
     extension::admin::{Action, Admin, Options, Order, Scope, Selection},
 };
 use bytes::Bytes;
-use leasehold::shards::Layout;
+use leasehold_runtime::shards::Layout;
 use std::{
     sync::{
         Arc,

@@ -28,7 +28,7 @@ use crate::{
 use comeback::TakeoverPolicy;
 use formers::FormerGroups;
 use futures_util::future::join_all;
-use leasehold::{StoreHandle, shards::Layout};
+use leasehold_runtime::{StoreHandle, shards::Layout};
 use leasehold_service::{
     Reason,
     extension::successor::{self, Fitness},

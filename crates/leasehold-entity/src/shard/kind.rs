@@ -15,7 +15,7 @@ use crate::{
     database::messages::{Backlog, Message},
     lock,
 };
-use leasehold::{
+use leasehold_runtime::{
     LeaseName, Node, ReplicaId, RosterEntry,
     extension::{Health, Instruments, Ring},
     shards::Layout,

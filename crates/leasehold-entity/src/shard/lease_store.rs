@@ -18,8 +18,8 @@ use crate::{
     database::{CHECKPOINT, Database, lease_stores},
     lock,
 };
-use leasehold::{LeaseName, ReplicaId, StoreHandle};
 use leasehold_core::{AttemptId, Candidacy, SharedStore, StoreError, Verb};
+use leasehold_runtime::{LeaseName, ReplicaId, StoreHandle};
 use std::{
     collections::BTreeSet,
     sync::{Arc, Mutex, Weak},

@@ -2,8 +2,8 @@
 //!
 //! A listener is the server through which other replicas call this one.
 
-use leasehold::ReplicaId;
 use leasehold_core::internal::sync::lock;
+use leasehold_runtime::ReplicaId;
 use opentelemetry::KeyValue;
 use std::{
     collections::HashMap,

@@ -16,10 +16,10 @@ use crate::{
     wire::{Hint, ProbeMode, Recipient, TermInfo},
 };
 use futures_util::{StreamExt, stream::FuturesUnordered};
-use leasehold::{
+use leasehold_core::{AttemptId, internal::sync::AbortOnDrop};
+use leasehold_runtime::{
     Fence, Leader, LeaseName, Node, ReplicaId, StoreHandle, extension::Instruments, presence::Address,
 };
-use leasehold_core::{AttemptId, internal::sync::AbortOnDrop};
 use std::{
     collections::HashMap,
     sync::{

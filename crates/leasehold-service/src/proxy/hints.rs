@@ -13,7 +13,7 @@ use crate::{
     wire::{HINT_BYTES, Hint},
 };
 use futures_util::future::join_all;
-use leasehold::{LeaseName, ReplicaId, shards::Layout};
+use leasehold_runtime::{LeaseName, ReplicaId, shards::Layout};
 use std::{
     collections::{HashMap, hash_map::Entry},
     fmt,

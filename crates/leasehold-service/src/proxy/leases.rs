@@ -9,14 +9,14 @@ use crate::{
     REMIND_EVERY, Reason, TARGET, lock,
     successor::{self, Fitness},
 };
-use leasehold::{
-    Fence, Leader, LeaseName, ReplicaId, Subscription,
-    shards::{Layout, ShardsError},
-};
 use leasehold_core::{
     EndReason, LeaseRecord, NameSet, Scope, StoreError, WatchEvent,
     backoff::Backoff,
     internal::{WorkFailure, link, sync::AbortOnDrop},
+};
+use leasehold_runtime::{
+    Fence, Leader, LeaseName, ReplicaId, Subscription,
+    shards::{Layout, ShardsError},
 };
 use std::{
     collections::HashMap,

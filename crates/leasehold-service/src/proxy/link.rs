@@ -33,8 +33,8 @@ use http::{
     uri::PathAndQuery,
 };
 use hyper::body::Incoming;
-use leasehold::LeaseName;
 use leasehold_core::{AttemptId, internal::error::chain};
+use leasehold_runtime::LeaseName;
 use std::{future::pending, sync::Arc, time::Duration};
 use tokio::time::{Instant, sleep};
 use tonic::{

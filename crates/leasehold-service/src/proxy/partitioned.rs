@@ -8,7 +8,7 @@ use super::{
     target::{Settings, Target},
 };
 use crate::{NetworkError, Protocol, limits::Limits, lock, method::Descriptor};
-use leasehold::LeaseName;
+use leasehold_runtime::LeaseName;
 use std::{
     collections::HashMap,
     fmt,
@@ -21,7 +21,7 @@ use tokio::time::Instant;
 /// A partition that nobody has used for this long may be forgotten, because partitions come and go.
 const MAX_IDLE: Duration = Duration::from_secs(60);
 
-/// Gives out the proxies of a group's [named partitions](leasehold::Node::partitions). Created by
+/// Gives out the proxies of a group's [named partitions](leasehold_runtime::Node::partitions). Created by
 /// [`Network::partitioned`](crate::Network::partitioned). Clones are cheap.
 ///
 /// # Examples

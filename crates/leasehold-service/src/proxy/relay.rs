@@ -25,8 +25,8 @@ use crate::{
     wire::{Batch, BatchPart, ProbeMode},
 };
 use futures_util::StreamExt;
-use leasehold::{Fence, Leader, LeaseName, ReplicaId};
 use leasehold_core::{AttemptId, Claim, internal::sync::AbortOnDrop};
+use leasehold_runtime::{Fence, Leader, LeaseName, ReplicaId};
 use std::{
     iter::from_fn,
     pin::pin,

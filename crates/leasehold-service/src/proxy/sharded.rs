@@ -14,7 +14,7 @@ use crate::{
     NetworkError, Protocol, Reason, TARGET, limits::Limits, lock, method::Descriptor, successor,
     wire::prefix::MAX_NAME_BYTES,
 };
-use leasehold::{LeaseName, shards::Layout};
+use leasehold_runtime::{LeaseName, shards::Layout};
 use std::{
     fmt,
     marker::PhantomData,

@@ -9,7 +9,7 @@ use crate::{
     ring::{Cursor, Ring},
     wire::{Batch, filter::KeyFilter, prefix::split_key},
 };
-use leasehold::Fence;
+use leasehold_runtime::Fence;
 use std::{
     collections::HashMap,
     sync::{Arc, Mutex, Weak},

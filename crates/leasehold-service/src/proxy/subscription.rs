@@ -22,7 +22,7 @@ use crate::{
     },
 };
 use futures_util::{FutureExt, Stream, future::BoxFuture};
-use leasehold::{
+use leasehold_runtime::{
     Fence,
     observe::Measurement,
     ractor::{ActorRef, Message},

@@ -19,8 +19,8 @@ use crate::{
     method::Descriptor,
     wire::ProbeMode,
 };
-use leasehold::{Fence, Leader, LeaseName};
 use leasehold_core::{TraceContext, internal::sync::AbortOnDrop};
+use leasehold_runtime::{Fence, Leader, LeaseName};
 use std::{convert::Infallible, sync::Arc, time::Duration};
 use tokio::{
     sync::{Notify, Semaphore, watch},

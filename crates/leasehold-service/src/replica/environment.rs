@@ -1,8 +1,8 @@
 //! Reads and validates the `LEASEHOLD_*` environment variables that configure a replica.
 
 use crate::{Transport, support::TARGET};
-use leasehold::{BoxError, ReplicaId};
 use leasehold_core::driver::address::duration;
+use leasehold_runtime::{BoxError, ReplicaId};
 use std::{env, net::SocketAddr, time::Duration};
 
 const DEFAULT_STORE: &str = "sqlite:leases.db";

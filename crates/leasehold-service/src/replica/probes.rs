@@ -2,7 +2,7 @@
 
 use super::Replica;
 use http::StatusCode;
-use leasehold::extension::{self, ProbeResult};
+use leasehold_runtime::extension::{self, ProbeResult};
 
 impl Replica {
     /// Returns whether this replica should get requests. See [`readiness`](Self::readiness).
@@ -17,7 +17,7 @@ impl Replica {
     /// The status is 200 if the replica should get requests, whether or not it leads. It is 503:
     ///
     /// - before [`run`](Self::run), and from the beginning of its shutdown;
-    /// - while the elections and groups that keep warm have not [warmed up](leasehold::Election::warmed_up).
+    /// - while the elections and groups that keep warm have not [warmed up](leasehold_runtime::Election::warmed_up).
     ///   Once this method or `is_ready` has reported readiness, it waits for no further warm-up;
     /// - while a kind of entity that it serves is renamed, missing from the database, or bound to another store;
     /// - while the function that you gave to `Setup::ready` of its telemetry returns `false`. That function

@@ -2,7 +2,7 @@
 
 use super::Replica;
 use crate::{NetworkError, Partitioned, Protocol, Proxy, Publisher, ServiceMessage, Sharded, lock};
-use leasehold::{
+use leasehold_runtime::{
     Election, ElectionBuilder, LeaseName, Term, Tree,
     ractor::Actor,
     shards::{Shards, ShardsBuilder},
@@ -55,7 +55,7 @@ impl Replica {
         Ok(proxies)
     }
 
-    /// Like [`serve_actor_shards`](Self::serve_actor_shards), for [named partitions](leasehold::Node::partitions).
+    /// Like [`serve_actor_shards`](Self::serve_actor_shards), for [named partitions](leasehold_runtime::Node::partitions).
     /// `make` receives the partition's name. See [`Partitioned`](Partitioned#examples) for an example.
     ///
     /// # Errors

@@ -2,9 +2,9 @@
 //! startup.
 
 use crate::readiness::Probe;
-use leasehold::BoxError;
 #[cfg(feature = "telemetry")]
 use leasehold_otel::{Setup, Telemetry};
+use leasehold_runtime::BoxError;
 use std::sync::Arc;
 
 /// The parts that [`Replica::from_env`](crate::Replica::from_env) starts before it connects to the store.

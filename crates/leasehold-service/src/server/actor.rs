@@ -4,7 +4,7 @@ use crate::{
     Reason, ServiceMessage,
     reply::{self, Port},
 };
-use leasehold::{
+use leasehold_runtime::{
     Notice, Worker,
     extension::{HandlerActor, Notices, Plain},
     ractor::{Actor, ActorCell},

@@ -28,13 +28,13 @@ use crate::{
     wire::{Envelope, Features, Recipient, TermInfo},
 };
 use bytes::Bytes;
-use leasehold::{
+use leasehold_core::{EndReason, Grant, TraceContext};
+use leasehold_runtime::{
     Fence, Notice, ReplicaId, Term,
     extension::{self, Intercepted, StopRequest, StopTree},
     ractor::ActorCell,
     shards::Layout,
 };
-use leasehold_core::{EndReason, Grant, TraceContext};
 use std::{
     panic::{AssertUnwindSafe, catch_unwind},
     sync::{

@@ -25,7 +25,7 @@ use crate::{
     reply::{Call, TermState},
     wire::Envelope,
 };
-use leasehold::{
+use leasehold_runtime::{
     LeaseName,
     extension::{Gate, Instruments, OwnedSpan},
     ractor::{ActorCell, ActorStatus},

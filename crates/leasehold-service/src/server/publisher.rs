@@ -93,7 +93,7 @@ impl<P: Protocol> Publisher<P> {
     ///
     /// # Errors
     /// Like [`publish`](Self::publish), and [`PublishError::Invalid`] for an invalid key. In a group of numbered
-    /// shards, [`PublishError::OtherShard`] if the key [belongs](leasehold::shards::Layout::shard_of) to another
+    /// shards, [`PublishError::OtherShard`] if the key [belongs](leasehold_runtime::shards::Layout::shard_of) to another
     /// shard, where its subscribers listen. An election or a named partition can publish to any key.
     pub fn publish_to(&self, key: &str, event: &P::Event) -> Result<(), PublishError> {
         self.push(self.encode_with_key(key, event)?)

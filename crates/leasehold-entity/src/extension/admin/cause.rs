@@ -2,8 +2,8 @@
 //! in ids and numbers have the same cause.
 
 use super::Work;
-use leasehold::extension::error_pattern;
 use leasehold_core::internal::format::checksum;
+use leasehold_runtime::extension::error_pattern;
 
 /// A stored error is cut after 500 bytes, at a place that depends on the length of its ids. So only its
 /// beginning is compared.

@@ -12,7 +12,7 @@ use crate::{
         rename::{Renaming, unfinished_command},
     },
 };
-use leasehold::{StoreHandle, shards::Layout};
+use leasehold_runtime::{StoreHandle, shards::Layout};
 use leasehold_service::extension::successor;
 use serde::Serialize;
 

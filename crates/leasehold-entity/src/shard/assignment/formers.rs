@@ -9,7 +9,7 @@ use crate::{
     database::rename::kinds_of,
     shard::{Kind, UNKNOWN_SHARD_COUNT},
 };
-use leasehold::{RosterEntry, shards::Layout};
+use leasehold_runtime::{RosterEntry, shards::Layout};
 use leasehold_service::extension::successor;
 use std::collections::BTreeMap;
 

@@ -9,7 +9,7 @@ use crate::{
     database::waits,
     shard::{Kind, UNKNOWN_SHARD_COUNT},
 };
-use leasehold::shards::Layout;
+use leasehold_runtime::shards::Layout;
 use leasehold_service::extension::successor;
 use std::time::Duration;
 use tokio::time::Instant;

@@ -11,7 +11,7 @@ use crate::{
     database::{FaultKind, rename::kinds_of, retry_pauses},
     shard::Settings,
 };
-use leasehold::{StoreHandle, extension::Health, shards::Layout};
+use leasehold_runtime::{StoreHandle, extension::Health, shards::Layout};
 use leasehold_service::extension::successor;
 use std::{sync::Arc, time::Duration};
 use tokio::time::{sleep, timeout};
