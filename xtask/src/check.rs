@@ -11,7 +11,7 @@ use crate::step;
 use crate::tools::{self, NO_TOOL, tool};
 
 /// Cheap and frequent failures come first.
-const STEPS: [Step; 13] = [
+const STEPS: [Step; 12] = [
     ("merges", merges),
     ("fmt", fmt),
     ("circles", crate::circles::check),
@@ -23,7 +23,6 @@ const STEPS: [Step; 13] = [
     ("book", book),
     ("links", links),
     ("snapshots", crate::compat::snapshots),
-    ("msvc", crate::cross::msvc),
     ("guides", crate::guides::check),
 ];
 

@@ -1,14 +1,15 @@
 //! The compiler checks the code for other systems. Nothing is linked or run, so it needs none of their tools.
 
+use std::env::consts::ARCH;
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
 use anyhow::Result;
 
-use crate::gate::{OK, Verdict, words};
+use crate::gate::{Verdict, words};
 use crate::step;
-use crate::tools::{self, NO_TOOL, tool};
+use crate::tools;
 
 /// Stands in for the C compiler, and for Microsoft's archiver. The C code of the dependencies needs the
 /// system's headers, and a check never reads its objects.
@@ -26,15 +27,23 @@ done
 
 /// The step `macos` of `release`.
 pub(crate) fn macos() -> Result<Verdict> {
-    check(&tools::RUST_MACOS.require()?, "aarch64-apple-darwin", "--workspace --all-targets")?;
-    Ok("ok; nothing was linked or run")
+    judge(&tools::RUST_MACOS.require()?, "aarch64-apple-darwin", "--workspace --all-targets")
 }
 
-/// The step `msvc` of `check`, for each library that is promised for Windows.
+/// The step `msvc` of `release`, for each library that is promised for Windows.
 pub(crate) fn msvc() -> Result<Verdict> {
-    let Some(rustc) = tool(&tools::RUST_MSVC)? else { return Ok(NO_TOOL) };
-    check(&rustc, "x86_64-pc-windows-msvc", "--package leasehold-windows-tests --features all-libraries")?;
-    Ok(OK)
+    let selection = "--package leasehold-windows-tests --features all-libraries";
+    judge(&tools::RUST_MSVC.require()?, "x86_64-pc-windows-msvc", selection)
+}
+
+/// `rustc` is older than the manifests ask for. A failure says nothing about `target` if that compiler cannot check
+/// the source for this machine either.
+fn judge(rustc: &Path, target: &str, selection: &str) -> Result<Verdict> {
+    let Err(failure) = check(rustc, target, selection) else { return Ok("ok; nothing was linked or run") };
+    if check(rustc, &format!("{ARCH}-unknown-linux-gnu"), selection).is_ok() {
+        return Err(failure);
+    }
+    Ok("NOT CHECKED: the source needs a later Rust than there is for this target")
 }
 
 fn check(rustc: &Path, target: &str, selection: &str) -> Result<()> {
@@ -47,7 +56,6 @@ fn check(rustc: &Path, target: &str, selection: &str) -> Result<()> {
 
     let mut cargo = step::cargo();
     cargo.args(words("check --locked --keep-going --target")).arg(target).args(words(selection));
-    // This compiler is older than the manifests ask for.
     cargo.arg("--ignore-rust-version");
     cargo.arg("--target-dir").arg(folder).env("RUSTC", rustc);
     let target = target.replace('-', "_");

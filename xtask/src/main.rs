@@ -68,9 +68,9 @@ Usage: cargo xtask <VERB>
   test --extended [ARG…]
                   the tests that only a release needs: mixed fleets, other server versions, slow servers, chaos
   check [STEP…]   what every change must pass beside the tests. Steps, all by default:
-                  merges fmt circles unified clippy rustdoc api deny book links snapshots msvc guides
+                  merges fmt circles unified clippy rustdoc api deny book links snapshots guides
   release [STEP…] what a release must pass beyond `test` and `check`. Steps, all by default:
-                  quick features macos windows semver package scenarios extended postgres faults
+                  quick features macos msvc windows semver package scenarios extended postgres faults
   fix             format, and apply the lint fixes a machine can make
   chaos STORE [--minutes N] [--seed S]
                   kill, pause, cut off, restart, force and hand over at random, and check every invariant over what was

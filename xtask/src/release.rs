@@ -14,10 +14,11 @@ use crate::{bench, compat, cross, package, servers, windows};
 /// The line of the results with this name has the seed in place of a verdict.
 const FIRST_SEED: &str = "first seed of faults";
 
-const STEPS: [Step; 10] = [
+const STEPS: [Step; 11] = [
     ("quick", quick),
     ("features", features),
     ("macos", cross::macos),
+    ("msvc", cross::msvc),
     ("windows", windows::check),
     ("semver", compat::semver),
     ("package", package::run),
