@@ -93,6 +93,7 @@ pub(crate) mod database;
 pub(crate) mod holders;
 mod idle;
 pub(crate) mod install;
+mod installer;
 mod known_fence;
 mod marks;
 pub(crate) mod objects;
@@ -115,6 +116,8 @@ pub use database::GenericDatabase;
 pub use install::install_marks;
 #[doc(hidden)]
 pub use install::{install_sql, upgrade_sql};
+#[doc(hidden)]
+pub use installer::Installer;
 pub use marks::{Marks, accept, retire, write};
 pub use once::{OnceError, SlotTransaction, exactly_once};
 pub use opened::GenericOpened;
@@ -203,8 +206,8 @@ pub fn open_functions_sql(schema: &Identifier) -> String {
              OR oid {EQUALS} pg_catalog.to_regprocedure({})::pg_catalog.oid) \
            AND pg_catalog.has_function_privilege('public', oid, 'EXECUTE') ORDER BY 1",
         trigger::quote_literal(&schema.to_string()),
-        marks.function_names(),
-        topics.function_names(),
+        marks.installer.function_names(),
+        topics.installer.function_names(),
         [marks.public_functions, topics.public_functions].concat().join(","),
         trigger::quote_literal(&format!("{schema}.append(text, text, json, text)"))
     )

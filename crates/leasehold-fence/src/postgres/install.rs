@@ -3,7 +3,10 @@
 //! A *fence mark* is the highest fencing token that a resource has accepted. A *slot mark* records that one
 //! run of a schedule has taken effect.
 
-use super::{Identifier, Isolation, commit, holders::holders, objects::Objects, progress, refused, topic};
+use super::{
+    Identifier, Isolation, commit, holders::holders, installer::Installer, objects::Objects, progress,
+    refused, topic,
+};
 use leasehold_core::FencedError;
 use leasehold_postgres_locks::work::FLUSH;
 use tokio_postgres::Client;
@@ -72,7 +75,12 @@ pub(crate) fn marks() -> Objects {
     Objects {
         name: "marks",
         revision: 3,
-        script: files.concat().replace("@holders@", &holders("l.virtualtransaction = ANY (xacts)")),
+        installer: Installer {
+            script: files.concat().replace("@holders@", &holders("l.virtualtransaction = ANY (xacts)")),
+            model_table: "mark",
+            // A role that fences must not get the functions that retire marks or guard tables.
+            model_functions: "",
+        },
         public_functions: &["highest"],
         // Functions without a seal serve too, if they have the queue.
         usable: "to_regproc('@schema@.lock_mark') IS NOT NULL AND to_regclass('@schema@.slot_mark') IS NOT NULL",

@@ -16,34 +16,32 @@
 //!
 //! A revision may add functions and change bodies, but must still serve the statements of the release before it.
 
+use super::installer::Installer;
+
 /// A set of tables and functions in one schema.
 pub(crate) struct Objects {
     /// What the set is for, in the plural. It is part of the name of the seal.
     pub(crate) name: &'static str,
-    /// Raise it with each change of `script`, or the change does not reach existing schemas.
+    /// Raise it with each change of the script, or the change does not reach existing schemas.
     pub(crate) revision: u32,
-    /// Statements of PL/pgSQL that may be repeated, with `@schema@` for the quoted schema. Its objects
-    /// must be created with the words of [`CREATE_TABLE`], [`CREATE_VIEW`] and [`CREATE_FUNCTION`]. It may set
-    /// `first_owner`, the role that gets new objects.
-    pub(crate) script: String,
-    /// The functions with their owner's rights that every role may call. `script` must revoke that for all others.
+    pub(crate) installer: Installer,
+    /// The functions with their owner's rights that every role may call. The script must revoke that for all others.
     pub(crate) public_functions: &'static [&'static str],
     /// An SQL condition for whether this program works with what is installed. It can refer to `@schema@`, and to
     /// `stored_revision`, which is 0 without a seal.
     pub(crate) usable: &'static str,
 }
 
-const CREATE_TABLE: &str = "CREATE TABLE IF NOT EXISTS @schema@.";
-const CREATE_VIEW: &str = "CREATE OR REPLACE VIEW @schema@.";
-const CREATE_FUNCTION: &str = "CREATE OR REPLACE FUNCTION @schema@.";
-
 /// An SQL expression for the body of the seal. It has no object ids, which a restore would change. It has the
 /// schema's name, because the bodies of the functions are wrong after a rename.
 const SEAL: &str = r#"format('SELECT @revision@ -- %s', hashtextextended(concat('@schema@',
-  ARRAY(SELECT to_regclass('@schema@.' || name) IS NULL FROM unnest(tables) name),
+  ARRAY(SELECT to_regclass('@schema@.' || name) IS NULL FROM unnest('{@tables@}'::name[]) name),
   ARRAY(SELECT concat(proname, pronargs, prosecdef, proconfig, prosrc, CASE WHEN prosecdef AND proname <> ALL ('{@public@}')
       AND has_function_privilege('public', oid, 'EXECUTE') THEN 'open' END) COLLATE "C" FROM pg_proc
-    WHERE pronamespace = schema_id AND proname = ANY (functions) ORDER BY 1)), 0))"#;
+    WHERE pronamespace = '@schema@'::regnamespace AND proname = ANY ('{@functions@}') ORDER BY 1)), 0))"#;
+
+const WRITE_SEAL: &str = "
+EXECUTE format('CREATE OR REPLACE FUNCTION @schema@.@name@_revision() RETURNS integer LANGUAGE sql AS %L', @seal@);";
 
 impl Objects {
     /// Returns the statements that a replica runs at its start, at `READ COMMITTED`. They change nothing, and need
@@ -58,36 +56,31 @@ impl Objects {
     }
 
     fn sql(&self, quoted_schema: &str, is_start: bool) -> String {
+        // The seal is part of the script, so that it gets the same owner.
+        let mut sealing = self.installer.clone();
+        sealing.script += &WRITE_SEAL.replace("@name@", self.name);
         concat!(include_str!("version.sql"), include_str!("objects.sql"))
+            .replace("@installer@", &sealing.block())
             .replace("@seal@", SEAL)
             .replace("@public@", &self.public_functions.join(","))
             .replace("@name@", self.name)
             .replace("@revision@", &self.revision.to_string())
-            .replace("@functions@", &self.function_names())
-            .replace("@tables@", &self.names_after(&[CREATE_TABLE, CREATE_VIEW]))
+            .replace("@functions@", &self.installer.function_names())
+            .replace("@tables@", &self.installer.table_names())
             .replace("@is start@", &is_start.to_string())
             .replace("@usable@", &format!("({})", self.usable))
-            .replace("@script@", &self.script)
             .replace("@schema@", quoted_schema)
-    }
-
-    /// Returns the names of the functions, with commas between them.
-    pub(crate) fn function_names(&self) -> String {
-        self.names_after(&[CREATE_FUNCTION])
-    }
-
-    /// Returns the names that follow any of `phrases` in the script, with commas between them.
-    fn names_after(&self, phrases: &[&str]) -> String {
-        let rests = phrases.iter().flat_map(|words| self.script.split(words).skip(1));
-        let names: Vec<_> = rests.filter_map(|rest| rest.split(['(', ' ', '\n']).next()).collect();
-        names.join(",")
     }
 
     /// Fails if the script has changed, and the revision has not. `hashes` has one entry for each revision, from 1 on.
     #[cfg(test)]
     pub(crate) fn assert_revision_describes_script(&self, hashes: &[u32]) {
-        let statements: Vec<_> =
-            self.script.lines().filter(|line| !line.is_empty() && !line.starts_with("--")).collect();
+        let statements: Vec<_> = self
+            .installer
+            .script
+            .lines()
+            .filter(|line| !line.is_empty() && !line.starts_with("--"))
+            .collect();
         let hash = leasehold_core::internal::format::checksum(&statements.join("\n"));
         assert_eq!(
             (self.revision as usize, Some(&hash)),

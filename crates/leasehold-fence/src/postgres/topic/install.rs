@@ -1,6 +1,6 @@
 //! The tables and functions of topics and their relays, and the rights to use them.
 
-use crate::postgres::{objects::Objects, progress::unless};
+use crate::postgres::{installer::Installer, objects::Objects, progress::unless};
 use leasehold_core::internal::feed::{
     destination::PAUSED,
     relay::{CLAIM_RENEWAL, CLAIM_TIME, MAX_COUNTED_ROWS, MAX_ERROR_BYTES, MAX_ROUND_BYTES},
@@ -44,7 +44,6 @@ pub(crate) fn objects() -> Objects {
         include_str!("relays.sql"),
         include_str!("skips.sql"),
         include_str!("retention.sql"),
-        include_str!("rights.sql"),
     ];
     let script = files
         .concat()
@@ -64,8 +63,10 @@ pub(crate) fn objects() -> Objects {
         .replace("@relay@", RELAY_PREFIX)
         .replace("@paused@", PAUSED)
         .replace("@split@", SPLIT);
+    // Only a role that consumes may look, so a producer gets no new function.
+    let installer = Installer { script, model_table: "topic_subscription", model_functions: "topic_look" };
     // A program without topics must start without them, and one with topics names what it lacks.
-    Objects { name: "topics", revision: 2, script, public_functions: &[], usable: "true" }
+    Objects { name: "topics", revision: 2, installer, public_functions: &[], usable: "true" }
 }
 
 /// Returns the statements that install topics, if they are missing or outdated, and the session may. They need the
@@ -107,6 +108,6 @@ pub(crate) fn grant(quoted_schema: &str, quoted_role: &str) -> String {
 mod tests {
     #[test]
     fn a_change_of_the_sql_raises_the_revision() {
-        super::objects().assert_revision_describes_script(&[2_884_193_649, 3_593_071_443]);
+        super::objects().assert_revision_describes_script(&[2_884_193_649, 4_265_144_620]);
     }
 }

@@ -1,7 +1,7 @@
 -- Topics. A topic is only a name, so nobody has to create one. Only the functions below use these tables, with the
 -- rights of their owner. They also write offsets, so they belong to the role that owns those.
-first_owner := coalesce(first_owner, (SELECT relowner FROM pg_class WHERE oid = to_regclass('@schema@.progress')));
-IF pg_has_role(first_owner, 'USAGE') IS NOT TRUE THEN
+new_owner := coalesce(new_owner, (SELECT relowner FROM pg_class WHERE oid = to_regclass('@schema@.progress')));
+IF pg_has_role(new_owner, 'USAGE') IS NOT TRUE THEN
   RAISE insufficient_privilege USING MESSAGE = 'it does not own the table progress';
 END IF;
 
