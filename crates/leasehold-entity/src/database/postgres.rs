@@ -223,7 +223,6 @@ impl Postgres {
         }
         // The command line answers no calls, and reports the warnings as findings.
         if install != Install::Never {
-            self.refuse_marked_receipts(revision).await?;
             self.warn_of_outdated_tables(revision).await?;
         }
         Ok(())

@@ -19,11 +19,11 @@ pub(super) const MIGRATE: &str = "run `leasehold doctor --migrate --database URL
 pub(crate) struct Revision(pub(super) u32);
 
 impl Revision {
-    /// The oldest tables with which this program works, which releases 0.1.7 to 0.1.12 install.
-    pub(crate) const OLDEST_SUPPORTED: Self = Self(2);
+    /// The oldest tables with which this program works, which release 0.2.0 installs.
+    pub(crate) const OLDEST_SUPPORTED: Self = Self(3);
     /// The tables that this program installs. Raise it once in each release that changes the `.sql` files of
     /// either driver, or that change does not reach existing tables.
-    pub(crate) const CURRENT: Self = Self(3);
+    pub(crate) const CURRENT: Self = Self(4);
 
     /// Whether the tables are at [`Self::CURRENT`] or a later revision.
     pub(crate) fn is_current(self) -> bool {
@@ -36,7 +36,7 @@ impl Revision {
             return Ok(());
         }
         Err(format!(
-            "{address} has the tables of an earlier release than 0.1.7, which this program cannot use: {MIGRATE}"
+            "{address} has the tables of an earlier release than 0.2.0, which this program cannot use: {MIGRATE}"
         ))
     }
 }

@@ -116,32 +116,6 @@ async fn a_migrated_receipt_of_a_marked_id_is_found_with_and_without_the_mark(cl
 
 #[cfg(feature = "_all-tests")]
 #[tokio::test]
-async fn no_replica_starts_on_tables_whose_receipts_it_would_miss() {
-    let cluster = Cluster::postgres().await;
-    Storage::install(&cluster.url()).await.unwrap();
-    lower_revision(&cluster);
-    let url = format!("postgres://postgres@{}/postgres", cluster.server().addr());
-    let store = |id: &str, kind: &str, hours: i32| {
-        cluster.sql(&format!(
-            "INSERT INTO @receipt VALUES ('{id}', '{kind}', 'ada', '1', now() + {hours} * interval '1 hour')"
-        ))
-    };
-    store("\x7ffailing-since", "cart", 1);
-    store(&marked(1), "cart", -1);
-    Storage::connect(&url).await.unwrap();
-
-    store(&marked(2), "cart", 1);
-    let refusal = Storage::connect(&url).await.unwrap_err();
-    assert!(
-        refusal.to_string().contains("would run again: run `leasehold doctor --migrate"),
-        "I15: {refusal}"
-    );
-    Storage::install(&url).await.unwrap();
-    Storage::connect(&url).await.unwrap();
-}
-
-#[cfg(feature = "_all-tests")]
-#[tokio::test]
 async fn the_next_owner_answers_each_repetition_with_its_own_reply() {
     let cluster = Cluster::postgres().await;
     let a = cluster.replica("a").await;

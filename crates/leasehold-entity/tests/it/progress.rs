@@ -142,7 +142,7 @@ async fn no_plan_depends_on_a_table_that_was_analysed_while_it_was_empty() {
     let calls = "SELECT FROM @read_batch('{o,s,r,a}', '{k,k,k,k}', '{7,7,7,7}', '{7,7,7,7}', NULL);
         SELECT FROM @commit_batch('', '{k,k}', '{7,8}', '{0,0}', '{0,1}', '{2,3}', '{1}', '{7}', '{NULL}', '{NULL}',
           '{1}', '{7}', '{NULL}', '{NULL}', '{NULL}', '{}', '{}', '{}', '{}', '{}', '{}', '{}');
-        SELECT FROM @due_alarms('k', 1, '{0}', '{}', 1); SELECT FROM @sweep_receipts(1);";
+        SELECT FROM @due_alarms('k', 1, '{0}', '{}', 1); SELECT FROM @sweep_expired('@receipt', 1);";
     let rows = "generate_series(1, 1000) n";
     let read = cluster.sql(&format!(
         "BEGIN; INSERT INTO @owner VALUES ('k', '7'); {calls} UPDATE @owner SET sequence = 0;

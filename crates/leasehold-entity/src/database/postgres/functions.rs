@@ -7,9 +7,10 @@ use super::{
     config_error, history,
     locks::{Access, LockCheck},
     messages,
-    revision::STORED_REVISION,
+    revision::{INFERRED_REVISION, STORED_REVISION},
 };
 use crate::{StorageError, database::Revision};
+use leasehold_fence::postgres::Installer;
 use leasehold_postgres::{
     Schema,
     extension::{FLUSH, Query, may_hide_rows},
@@ -54,8 +55,11 @@ pub(crate) fn install_sql(lease_schema: &str) -> Result<String, StorageError> {
         include_str!("sql/sending.sql"),
         include_str!("sql/upgrade.sql"),
     ];
+    // The functions run with the rights of their caller, so a role that could call any of them may call the new ones.
+    let installer = Installer { script: parts.join("\n"), model_table: "owner", model_functions: "%" };
     let sql = include_str!("sql/install.sql")
-        .replace("@parts@", &parts.join("\n"))
+        .replace("@installer@", &installer.block())
+        .replace("@inferred revision@", &INFERRED_REVISION.replace('@', "@schema@."))
         .replace("@stored revision@", &STORED_REVISION.replace('@', "@schema@."))
         .replace("@revision@", &Revision::CURRENT.0.to_string())
         .replace("@settings@", FUNCTION_SETTINGS)
@@ -354,5 +358,5 @@ fn thorough_check(tables: &[String]) -> String {
 
 #[test]
 fn a_change_of_the_sql_raises_the_revision() {
-    crate::database::revision::assert_describes(&install_sql("leasehold").unwrap(), (3, 3_404_001_885));
+    crate::database::revision::assert_describes(&install_sql("leasehold").unwrap(), (4, 4_112_238_711));
 }

@@ -5,10 +5,7 @@
 //! and show the wrong revision.
 
 use super::{CallFailure, Postgres, get, schema_fault};
-use crate::{
-    StorageError,
-    database::{Fault, Revision, revision::MIGRATE},
-};
+use crate::database::{Fault, Revision};
 use tokio_postgres::error::SqlState;
 
 /// An SQL expression for the number in the body of `assign`, or NULL before revision 2. It sees
@@ -17,42 +14,27 @@ pub(super) const STORED_REVISION: &str =
     "substring(pg_get_functiondef(to_regprocedure('@assign(text, text, text[], text)'))
   FROM 'revision CONSTANT int := ([0-9]+)')::int";
 
-/// Stands in for [`STORED_REVISION`] if the role may not read the definitions of functions. Revision 2 has added
-/// this column.
-const LOWEST_POSSIBLE_REVISION: &str =
-    "(SELECT 2 FROM pg_attribute WHERE attrelid = to_regclass('@message') AND attname = 'failing_since')";
+/// Stands in for [`STORED_REVISION`] if the role may not read the definitions of functions. It goes by what each
+/// revision has added or dropped, so a new revision needs a case here.
+pub(super) const INFERRED_REVISION: &str = "(SELECT CASE
+    WHEN to_regprocedure('@read_batch(text[], text[], text[], text[])') IS NOT NULL THEN 2
+    WHEN to_regprocedure('@sweep_receipts(bigint)') IS NOT NULL THEN 3 ELSE 4 END
+  FROM pg_attribute WHERE attrelid = to_regclass('@message') AND attname = 'failing_since')";
 
 /// An SQL condition for the earliest tables, which lack the column `owner.era`. It tests a column, because
 /// restoring an older dump removes that column, but may leave newer tables in place.
 const LACKS_ERA: &str = "to_regclass('@owner') IS NOT NULL
   AND NOT EXISTS (SELECT FROM pg_attribute WHERE attrelid = to_regclass('@owner') AND attname = 'era')";
 
-/// Finds a receipt whose id revision 3 changes, and has not expired.
-const FIND_MARKED_RECEIPT: &str = "SELECT '' FROM @receipt
-  WHERE call_id BETWEEN chr(127) || '0' AND chr(127) || 'g' AND substr(call_id, 2) ~* '^[0-9a-f]{16}-[0-9a-f]{12}$'
-    AND (kind <> '' AND expires_at > now()) IS TRUE ORDER BY call_id LIMIT 1";
-
 impl Postgres {
     /// Reads the revision from the database.
     pub(super) async fn read_revision(&self) -> Result<Revision, Fault> {
         match self.select_revision(STORED_REVISION).await {
             Err(failure) if failure.code == Some(SqlState::INSUFFICIENT_PRIVILEGE) => {
-                Ok(self.select_revision(LOWEST_POSSIBLE_REVISION).await?)
+                Ok(self.select_revision(INFERRED_REVISION).await?)
             }
             answer => Ok(answer?),
         }
-    }
-
-    /// Refuses tables of revision 2 that have receipts under the ids of release 0.1.6. This program would not
-    /// find them, and so would run their calls again.
-    pub(super) async fn refuse_marked_receipts(&self, revision: Revision) -> Result<(), StorageError> {
-        if revision >= Revision(3) || self.run_query(FIND_MARKED_RECEIPT, &[]).await?.is_empty() {
-            return Ok(());
-        }
-        Err(StorageError::Config(format!(
-            "{} has replies that release 0.1.6 has stored, whose calls would run again: {MIGRATE}",
-            self.address
-        )))
     }
 
     /// Queries the revision. `stored_revision_sql` is the SQL expression for the stored number.

@@ -9,16 +9,18 @@ use rusqlite::{Connection, Result};
 
 /// The statements that bring the tables to each revision. A file gets those above its own revision, in this
 /// order.
-const MIGRATIONS: [(Revision, &str); 3] = [
+const MIGRATIONS: [(Revision, &str); 4] = [
     (Revision(1), include_str!("tables.sql")),
     (Revision(2), include_str!("revision_2.sql")),
     (Revision(3), include_str!("revision_3.sql")),
+    // Both databases share the number, and revision 4 has only changed PostgreSQL.
+    (Revision(4), "UPDATE leasehold_entity_revision SET revision = 4;"),
 ];
 
 /// A dump of the schema alone has no row with the layout.
 const RESTORE_LAYOUT: &str = "INSERT INTO leasehold_entity_layout SELECT 1, hex(randomblob(16))
     WHERE NOT EXISTS (SELECT 1 FROM leasehold_entity_layout)";
-/// Nor has it the revision. Its table shows that it is at least 2, and the migration to 3 may be repeated.
+/// Nor has it the revision. Its table shows that it is at least 2, and the later migrations may be repeated.
 const RESTORE_REVISION: &str = "INSERT INTO leasehold_entity_revision SELECT 2 WHERE NOT EXISTS (SELECT 1 FROM leasehold_entity_revision)";
 
 /// What [`layout`] returns if the version's row is missing. No release has this layout.
@@ -86,6 +88,6 @@ fn has_table(db: &Connection, name: &str) -> Result<bool> {
 #[test]
 fn a_change_of_the_sql_raises_the_revision() {
     let script = MIGRATIONS.map(|(_, statements)| statements).concat();
-    super::super::revision::assert_describes(&script, (3, 4_189_888_114));
+    super::super::revision::assert_describes(&script, (4, 472_639_039));
     assert_eq!(MIGRATIONS.last().map(|(revision, _)| *revision), Some(Revision::CURRENT));
 }

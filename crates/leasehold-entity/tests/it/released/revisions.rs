@@ -2,7 +2,8 @@
 //! earlier revision, and never those of a later one.
 
 use super::{
-    WITH_FILTERS, WITH_HISTORIES, WITH_MESSAGES, WITHOUT_MESSAGES, fixture, stored::sqlite_of, url_of,
+    WITH_FILTERS, WITH_HISTORIES, WITH_MESSAGES, WITH_REVISION_3, WITHOUT_MESSAGES, fixture,
+    stored::sqlite_of, url_of,
 };
 use crate::cluster::{Cluster, MINUTE, SECOND, add};
 use leasehold_entity::{
@@ -39,7 +40,7 @@ fn assert_names_command<T>(result: Result<T, Error>) {
 }
 
 /// The command line opens these as they are, and an installation makes them current.
-async fn assert_revision_2_is_usable_but_not_current(url: &str) {
+async fn assert_revision_3_is_usable_but_not_current(url: &str) {
     let admin = Admin::open(url, false).await.unwrap();
     assert!(admin.keys("cart", "", "", 9).await.unwrap().contains(&"ada".to_owned()));
     admin.need_upgraded_tables().await.unwrap_err();
@@ -48,23 +49,23 @@ async fn assert_revision_2_is_usable_but_not_current(url: &str) {
 }
 
 #[tokio::test]
-async fn a_sqlite_file_older_than_revision_2_is_refused_until_a_replica_has_opened_it() {
-    for release in [WITHOUT_MESSAGES, WITH_MESSAGES, WITH_HISTORIES] {
+async fn a_sqlite_file_older_than_revision_3_is_refused_until_a_replica_has_opened_it() {
+    for release in [WITHOUT_MESSAGES, WITH_MESSAGES, WITH_HISTORIES, WITH_FILTERS] {
         let (_cluster, url) = sqlite_of(release);
         assert_names_command(Admin::open(&url, false).await);
         Storage::connect(&url).await.unwrap();
         Admin::open(&url, false).await.unwrap().need_upgraded_tables().await.unwrap();
     }
-    let (_cluster, url) = sqlite_of(WITH_FILTERS);
-    assert_revision_2_is_usable_but_not_current(&url).await;
+    let (_cluster, url) = sqlite_of(WITH_REVISION_3);
+    assert_revision_3_is_usable_but_not_current(&url).await;
 }
 
 #[tokio::test]
-async fn postgres_tables_older_than_revision_2_are_refused_until_they_are_migrated() {
+async fn postgres_tables_older_than_revision_3_are_refused_until_they_are_migrated() {
     let cluster = Cluster::postgres().await;
     cluster.sql("CREATE ROLE app LOGIN");
     let app = url_of(cluster.server(), "app");
-    for release in [WITHOUT_MESSAGES, WITH_MESSAGES, WITH_HISTORIES] {
+    for release in [WITHOUT_MESSAGES, WITH_MESSAGES, WITH_HISTORIES, WITH_FILTERS] {
         restore(&cluster, release);
         // This role may not upgrade them.
         for opened in [Storage::connect(&app).await, Storage::install(&app).await] {
@@ -74,12 +75,12 @@ async fn postgres_tables_older_than_revision_2_are_refused_until_they_are_migrat
         Storage::connect(&format!("{}&migrate=true", url_of(cluster.server(), "postgres"))).await.unwrap();
         Admin::open(&app, false).await.unwrap().need_upgraded_tables().await.unwrap();
     }
-    restore(&cluster, WITH_FILTERS);
-    assert_revision_2_is_usable_but_not_current(&cluster.url()).await;
+    restore(&cluster, WITH_REVISION_3);
+    assert_revision_3_is_usable_but_not_current(&cluster.url()).await;
 }
 
 #[tokio::test]
-async fn a_running_replica_fails_clearly_on_restored_tables_that_are_too_old_and_works_on_those_of_revision_2()
+async fn a_running_replica_fails_clearly_on_restored_tables_that_are_too_old_and_works_on_those_of_revision_3()
  {
     let cluster = Cluster::postgres().await;
     cluster.sql("CREATE ROLE app");
@@ -100,7 +101,7 @@ async fn a_running_replica_fails_clearly_on_restored_tables_that_are_too_old_and
     Storage::install(&cluster.url()).await.unwrap();
     assert_eq!(add(&cart, "tea").await, Ok(1));
 
-    restore(&cluster, WITH_FILTERS);
+    restore(&cluster, WITH_REVISION_3);
     assert_eq!(add(&cart, "milk").await, Ok(1));
     assert_eq!(cluster.stored("new"), ["milk"]);
 }
@@ -136,10 +137,10 @@ async fn the_functions_of_an_earlier_release_are_replaced_also_when_they_have_co
     let latest = functions(&cluster);
     cluster.sql("CREATE ROLE app");
 
-    for release in [WITH_HISTORIES, WITH_FILTERS] {
+    for release in [WITH_HISTORIES, WITH_FILTERS, WITH_REVISION_3] {
         for put_back in [restore, bring_back_functions] {
             put_back(&cluster, release);
-            if release == WITH_FILTERS {
+            if release == WITH_REVISION_3 {
                 assert!(is_reported_as_old(&cluster).await);
             } else {
                 assert_names_command(Admin::open(&cluster.url(), false).await);
@@ -206,9 +207,20 @@ async fn a_role_that_may_not_read_the_text_of_functions_installs_and_connects() 
     Storage::install(&url).await.unwrap();
     Storage::connect(&url).await.unwrap();
 
-    restore(&cluster, WITH_FILTERS);
+    Admin::open(&url, false).await.unwrap().need_upgraded_tables().await.unwrap();
+
+    restore(&cluster, WITH_REVISION_3);
     Storage::install(&url).await.unwrap();
-    restore(&cluster, WITH_HISTORIES);
-    let opened = Storage::connect(&url).await;
-    assert!(matches!(&opened, Err(StorageError::Config(why)) if why.contains(COMMAND)), "{opened:?}");
+    Admin::open(&url, false).await.unwrap().need_upgraded_tables().await.unwrap_err();
+    for release in [WITH_HISTORIES, WITH_FILTERS] {
+        restore(&cluster, release);
+        let opened = Storage::connect(&url).await;
+        assert!(matches!(&opened, Err(StorageError::Config(why)) if why.contains(COMMAND)), "{opened:?}");
+    }
+
+    // The owner of the tables is not locked out either.
+    cluster.sql("DROP SCHEMA leasehold, leasehold_entity CASCADE");
+    run_file(&cluster, &format!("SET ROLE app; {}", fixture(WITH_FILTERS, "postgres.sql")));
+    Admin::open(&url, true).await.unwrap().need_upgraded_tables().await.unwrap();
+    assert!(!is_reported_as_old(&cluster).await);
 }

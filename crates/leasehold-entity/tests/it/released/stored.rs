@@ -86,7 +86,7 @@ async fn a_sqlite_file_with_histories_opens_whole() {
     Box::pin(assert_journals_go_on(&cluster, &url, WITH_HISTORIES)).await;
 }
 
-/// Calls `check` after each way to install, and for a release since 0.1.7 also for the schemas as it has left them. It gets the address of a
+/// Calls `check` after each way to install, and for the last release also for the schemas as it has left them. It gets the address of a
 /// role that owns nothing, and has only the grants of the release.
 async fn with_each_installation(release: &str, check: impl AsyncFn(&Cluster, &str)) {
     let cluster = Cluster::postgres().await;
@@ -102,7 +102,7 @@ async fn with_each_installation(release: &str, check: impl AsyncFn(&Cluster, &st
     };
     let app = url_of(server, "app");
 
-    if [WITH_BULK_SENDS, WITH_KEPT_FIELDS, WITH_FILTERS, WITH_REVISION_3].contains(&release) {
+    if release == WITH_REVISION_3 {
         restore();
         // A program that calls this at each start goes on working without the right to change the schema.
         Storage::install(&app).await.unwrap();
@@ -162,7 +162,7 @@ async fn a_sqlite_file_of_revision_2_opens_whole() {
 
 #[tokio::test]
 #[ignore = "needs PostgreSQL"]
-async fn postgres_schemas_of_revision_2_open_whole_as_they_are_and_after_an_installation() {
+async fn postgres_schemas_of_revision_2_open_whole_after_an_installation() {
     with_each_installation(WITH_BULK_SENDS, async |cluster, url| {
         assert_revision_2_is_whole(cluster, url, WITH_BULK_SENDS).await;
     })
@@ -184,7 +184,7 @@ async fn a_sqlite_file_with_kept_fields_opens_whole() {
 
 #[tokio::test]
 #[ignore = "needs PostgreSQL"]
-async fn postgres_schemas_with_kept_fields_open_whole_as_they_are_and_after_an_installation() {
+async fn postgres_schemas_with_kept_fields_open_whole() {
     for release in [WITH_KEPT_FIELDS, WITH_FILTERS, WITH_REVISION_3] {
         with_each_installation(release, async |cluster, url| {
             assert_whole_with_kept_fields(cluster, url, release).await;

@@ -8,9 +8,7 @@ DECLARE
   path pg_catalog.text := pg_catalog.current_setting('search_path');
   patience pg_catalog.text := pg_catalog.current_setting('lock_timeout');
   is_new pg_catalog.bool := false;
-  -- The tables, sequences, functions and types that were there before.
-  earlier pg_catalog.oid[];
-  command pg_catalog.text;
+  stored_revision pg_catalog.int4;
   -- leasehold logs the warnings that have this code.
   for_operator CONSTANT pg_catalog.text := '01LH0';
 BEGIN
@@ -52,73 +50,20 @@ END IF;
 <<layout_1>>
 BEGIN
 EXIT layout_1 WHEN NOT EXISTS (SELECT FROM @schema@.layout WHERE version = 1);
--- A first installation needs no right to read the text of a function.
-IF NOT is_new THEN
-  -- The functions of a later revision serve this release too, but its replicas may need them as they are.
-  EXIT layout_1 WHEN @stored revision@ >= @revision@;
+IF has_function_privilege('pg_get_functiondef(oid)', 'EXECUTE') THEN
+  stored_revision := @stored revision@;
+ELSE
+  stored_revision := @inferred revision@;
 END IF;
+-- The functions of a later revision serve this release too, but its replicas may need them as they are.
+EXIT layout_1 WHEN NOT is_new AND stored_revision >= @revision@;
 -- All releases make these. An empty table in place of a lost one would pass for entities without rows.
 EXIT layout_1 WHEN NOT is_new AND EXISTS (
   SELECT FROM unnest('{state,alarm,receipt,assignment,owner}'::text[]) name WHERE to_regclass('@schema@.' || name) IS NULL);
-earlier := ARRAY(SELECT oid FROM pg_class WHERE relnamespace = '@schema@'::regnamespace
-  UNION ALL SELECT oid FROM pg_proc WHERE pronamespace = '@schema@'::regnamespace
-  UNION ALL SELECT oid FROM pg_type WHERE typnamespace = '@schema@'::regnamespace);
 -- Commits queue up while this waits for a backup, or for a transaction that has sent a message.
 PERFORM set_config('lock_timeout', '2s', true);
 
-@parts@
-
--- An administrator may upgrade what another role owns. So all that is new gets the owner, the rights and the publications of the table
--- `owner`, which every release has. Functions run with the rights of their caller, so a role that could call one may call the new ones.
-FOR command IN
-  WITH model AS (
-    SELECT oid, relowner, relnamespace, coalesce(relacl, acldefault('r', relowner)) AS rights FROM pg_class
-    WHERE oid = '@schema@.owner'::regclass AND NOT is_new
-  ), object(oid, catalog, sort, name, owner, rights) AS (
-    SELECT c.oid, c.tableoid, CASE c.relkind WHEN 'S' THEN 'SEQUENCE' ELSE 'TABLE' END, c.oid::regclass::text, c.relowner, c.relacl
-      FROM pg_class c, model WHERE c.relnamespace = model.relnamespace AND c.relkind IN ('r', 'p', 'v', 'm', 'S')
-    UNION ALL
-    SELECT p.oid, p.tableoid, 'ROUTINE', p.oid::regprocedure::text, p.proowner, coalesce(p.proacl, acldefault('f', p.proowner))
-      FROM pg_proc p, model WHERE p.pronamespace = model.relnamespace
-    UNION ALL
-    SELECT t.oid, t.tableoid, 'TYPE', t.oid::regtype::text, t.typowner, NULL FROM pg_type t, model WHERE t.typnamespace = model.relnamespace
-  ), added AS (
-    SELECT * FROM object WHERE oid <> ALL (earlier)
-  ), inherited(sort, grantee, privilege, is_grantable) AS (
-    SELECT 'TABLE', a.grantee, a.privilege_type, a.is_grantable FROM model, aclexplode(model.rights) a
-    UNION
-    -- A backup reads the sequences too, and the earliest tables have none.
-    SELECT 'SEQUENCE', a.grantee, a.privilege_type, a.is_grantable FROM model, aclexplode(model.rights) a WHERE a.privilege_type = 'SELECT'
-    UNION
-    SELECT o.sort, a.grantee, a.privilege_type, a.is_grantable FROM object o, aclexplode(o.rights) a
-      WHERE o.sort IN ('SEQUENCE', 'ROUTINE') AND o.oid = ANY (earlier)
-  )
-  SELECT statement FROM (
-    -- The sequence of a column and the row type of a table follow their table, and an array follows its element.
-    SELECT 1, format('ALTER %s %s OWNER TO %s', sort, name, model.relowner::regrole) FROM added, model
-      WHERE added.owner <> model.relowner
-        AND NOT EXISTS (SELECT FROM pg_depend WHERE classid = added.catalog AND objid = added.oid AND deptype IN ('a', 'i'))
-    UNION ALL
-    -- All roles may call a new function by default.
-    SELECT 2, format('REVOKE ALL ON ROUTINE %s FROM PUBLIC', name) FROM added WHERE sort = 'ROUTINE'
-    UNION ALL
-    SELECT 3, format('GRANT %s ON %s %s TO %s%s', privilege, sort, name,
-        CASE grantee WHEN 0 THEN 'PUBLIC' ELSE grantee::regrole::text END, CASE WHEN is_grantable THEN ' WITH GRANT OPTION' END)
-      FROM added JOIN inherited USING (sort)
-    UNION ALL
-    -- A publication of all tables, or of the schema, has the new ones already.
-    SELECT 4, format('ALTER PUBLICATION %I ADD TABLE %s', p.pubname, added.name)
-      FROM added JOIN pg_class c ON c.oid = added.oid AND c.relkind = 'r', model
-      JOIN pg_publication_rel r ON r.prrelid = model.oid JOIN pg_publication p ON p.oid = r.prpubid
-  ) statements(step, statement) ORDER BY step
-LOOP
-  BEGIN
-    EXECUTE command;
-  EXCEPTION WHEN insufficient_privilege THEN
-    -- The publication may belong to a third role, for example. The replicas work without this.
-    RAISE WARNING 'have this run by a role that may: %', command USING ERRCODE = for_operator;
-  END;
-END LOOP;
+@installer@
 PERFORM set_config('lock_timeout', patience, true);
 EXCEPTION WHEN duplicate_table OR duplicate_object OR unique_violation OR insufficient_privilege OR read_only_sql_transaction
   OR lock_not_available THEN

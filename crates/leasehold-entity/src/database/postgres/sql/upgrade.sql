@@ -1,6 +1,6 @@
--- These functions were for the replicas of 0.1.6 and earlier.
+-- No replica of the last release calls these functions.
 FOR command IN SELECT format('DROP FUNCTION %s', oid::regprocedure) FROM pg_proc WHERE pronamespace = '@schema@'::regnamespace
-  AND (proname = 'read_messages' OR (proname, pronargs) IN (('commit_batch', 20), ('commit_messages', 40), ('read_batch', 4)))
+  AND (proname IN ('read_messages', 'sweep_receipts') OR (proname, pronargs) IN (('commit_batch', 20), ('commit_messages', 40), ('read_batch', 4)))
 LOOP
   EXECUTE command;
 END LOOP;
@@ -10,9 +10,3 @@ END LOOP;
 UPDATE @schema@.receipt r SET call_id = substr(call_id, 2)
   WHERE call_id BETWEEN chr(127) || '0' AND chr(127) || 'g' AND substr(call_id, 2) ~* '^[0-9a-f]{16}-[0-9a-f]{12}$' AND kind <> ''
     AND NOT EXISTS (SELECT FROM @schema@.receipt WHERE call_id = substr(r.call_id, 2) AND kind = r.kind AND key = r.key);
-
--- Release 0.1.12 calls this if its role may not read the revision.
-CREATE OR REPLACE FUNCTION @schema@.sweep_receipts(most bigint) RETURNS bigint LANGUAGE plpgsql @settings@ AS $$
-BEGIN
-  RETURN greatest(@schema@.sweep_history(most), @schema@.sweep_expired('@schema@.receipt', most));
-END $$;
