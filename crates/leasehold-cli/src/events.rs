@@ -151,11 +151,6 @@ impl Events {
     }
 
     /// Records how the command ended, for the next `worker-ended` event.
-    pub fn note_status(&self, lease: &LeaseName, status: ChildStatus) {
-        self.record_outcome(lease, if status.code() == 0 { "finished" } else { "failed" }, Some(status));
-    }
-
-    /// Like [`note_status`](Self::note_status), for an outcome that the status alone does not show.
     pub(crate) fn record_outcome(
         &self,
         lease: &LeaseName,

@@ -255,25 +255,6 @@ async fn try_count_down(mut left: impl AsyncFnMut() -> usize) -> Result<(), usiz
     Err(minimum)
 }
 
-/// Like [`eventually`], but for a check that blocks its thread, such as one that runs a command-line client.
-///
-/// After each failed check, this sleeps three times as long as the check took, so that other tasks on the
-/// same thread can make progress.
-///
-/// # Panics
-/// If `holds` does not return `true` within [`PATIENCE`].
-pub async fn eventually_beside(what: &str, mut holds: impl FnMut() -> bool) {
-    let check = async || {
-        let start = Instant::now();
-        let is_met = holds();
-        if !is_met {
-            tokio::time::sleep(PAUSE_FACTOR * start.elapsed()).await;
-        }
-        is_met
-    };
-    eventually(what, check).await;
-}
-
 /// Like [`eventually`], for a test without a runtime.
 ///
 /// # Panics
