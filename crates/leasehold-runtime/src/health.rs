@@ -1,6 +1,15 @@
-//! Gathers what [`Fitness`](crate::health::fitness::Fitness) needs for a verdict, and hands leases over as that demands.
+//! Decides whether this replica is fit to work, and hands its leases over if it is not.
 //!
-//! A replica hands over only to one that is ready. If none is, it keeps leading, and tries again.
+//! A replica can renew its leases and still be useless, because it cannot reach a database, or nobody can call it.
+//! Releasing the leases at each such fault would stop the service whenever all replicas share the fault. So a replica
+//! hands a lease over only to one that is ready, and otherwise keeps leading, and tries again.
+//!
+//! | module | its job |
+//! |---|---|
+//! | [`reachability`], [`witnesses`] | observe the resources of terms, and whether others can connect to this replica |
+//! | [`member`] | compares the workers and terms of this replica with those of the other members of a group |
+//! | [`fitness`] | makes one verdict of all that. Its header says why a replica has no work |
+//! | this file, `probes`, `successors` | act on the verdict |
 //!
 //! A *check* is a watch channel that contains `Some` while something is wrong. Several elections and groups can
 //! share one.

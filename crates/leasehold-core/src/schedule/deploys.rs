@@ -8,8 +8,8 @@
 //! rollback, or an outage in which only a stale replica is left. So this *fallback* keeps its place in the
 //! order, and yields to a later deploy that returns. Only after a day does it become the latest.
 //!
-//! Releases up to 0.1.12 keep the list, but replace the definition without updating it. The job in force is
-//! then unknown.
+//! In a ledger that release 0.1.12 or an earlier one has stored, the list may lack the definition. The job in
+//! force is then unknown.
 
 use super::{Definition, Ledger, Slot};
 use crate::format::checksum;

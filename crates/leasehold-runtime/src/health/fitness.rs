@@ -14,20 +14,23 @@
 //! | `Unfit` | a resource, or the entities' database, has not answered for 7 s | it answers | `watchdog` |
 //! | | another replica has committed a record that failed here, and nothing was committed here since | the penalty ends | `stalls` |
 //! | | it holds a guard of a lost term | that is dropped | `holding` |
-//! | | others cannot call it, or would refuse its certificate | they can | `health/witness` |
+//! | | others cannot call it, or would refuse its certificate | they can | `witnesses` |
 //! | `Stalled`, for one lease | a partition of that lease stalls, and no other replica has tried it | another takes it | `stalls` |
-//! | `Abstaining` | it is on probation, and a shard is vacant | none is | `shards/member_health` |
+//! | `Abstaining` | it is on probation, and a shard is vacant | none is | `member` |
 //! | `Quarantined` | another replica has got past such a stall, but other partitions work here | the penalty ends | `stalls` |
-//! | | its workers fail or its terms expire, and not those of others; or it keeps crashing | the penalty ends | `shards/member_health` |
+//! | | its workers fail or its terms expire, and not those of others; or it keeps crashing | the penalty ends | `member` |
 //! | | the warm-ups of three shards have failed in a row | one succeeds, or for a minute | the same |
-//! | `Joining` | it is new in a service, and no other process has connected to it | one does, or for 20 s | `health/witness` |
+//! | `Joining` | it is new in a service, and no other process has connected to it | one does, or for 20 s | `witnesses` |
 //! | `Declining` | it may be about to become unfit, or has just recovered | that is clear, and for 10 s more | `watchdog`, `stalls` |
 //! | `Declining`, for one lease | a partition of that lease has stalled here | 1 to 16 minutes after it left | `stalls` |
-//! | `OnProbation` | its quarantine for warm-ups has ended | one succeeds, or for 3 minutes | `shards/member_health` |
+//! | `OnProbation` | its quarantine for warm-ups has ended | one succeeds, or for 3 minutes | `member` |
 //!
 //! A penalty lasts a minute, and doubles with each repetition, up to 16. Ten minutes without a fault after its end
 //! reset that. Crashes count until a process stops cleanly, or has run for ten minutes. A member that is `Fit` again
 //! waits for its group's `settle` time before shards move to it.
+//!
+//! A relay's leader can also leave without a verdict: `feeds/relay/reach.rs` lets another replica try receivers that
+//! do not answer here. That blames nobody, because the receivers may be down.
 //!
 //! # If nobody is fit
 //! A lease goes only to a replica that accepts it. So an unfit holder without one keeps working, and takes a vacant

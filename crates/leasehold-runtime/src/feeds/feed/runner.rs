@@ -1,4 +1,7 @@
 //! Takes the steps that the machine decides on: it calls the source, the database and the handler.
+//!
+//! A loop that decided between its calls could be tested only by making real servers fail at the right moment. So
+//! [`Runner`] decides nothing. It takes one step, passes the result to the [`Partition`], and asks for the next step.
 
 mod copier;
 

@@ -1,6 +1,7 @@
 //! Takes the steps that the machines decide on: it runs rounds, starts calls, and asks for handoffs.
 //!
-//! Each call is a task of the term. So a slow round does not hold it up, and the lease is not released before its end.
+//! If the relay awaited its calls between its rounds, one slow receiver would hold up all keys, and a slow round would
+//! hold up all calls. So each call is a task of the term, and the lease is not released before that task has ended.
 
 use super::{
     call::{CallFailure, Function, attempt},

@@ -1,4 +1,7 @@
 //! A topic as its producers and operators use it.
+//!
+//! A statement that fails would abort the producer's whole transaction on PostgreSQL. So [`Topic`] checks names, sizes
+//! and values first, and passes only what is valid to the database's `Log`.
 
 use super::{
     error::{TopicError, TopicErrorKind},

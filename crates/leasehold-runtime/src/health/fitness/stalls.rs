@@ -1,22 +1,33 @@
-//! Decides whether the stalls of one consumer are this replica's fault. Only another replica can show that.
+//! Decides whether the stalls of one consumer are this replica's fault.
 //!
-//! 1. A partition that stalls in its handler or its source, where no other replica has tried it, is *offered*: its
-//!    lease is handed over. That takes a minute without progress, or 7 s if a handler fails and the consumer has
-//!    committed nothing here since. In that second case the replica also declines all handoffs, so a fault of all
-//!    handlers moves work only to replicas that have not met it.
-//! 2. The replica then declines that lease, and reads the partition's row.
-//! 3. If the next holder gets past the stall, this replica has a *penalty*. It is unfit if its handler has committed
-//!    nothing since the stall, and otherwise quarantined. The penalty ends early if all other members of its group
-//!    have stepped back too, but the lease stays declined.
-//! 4. If the next holder fails too, the row names both. Nobody is blamed, and the partition stays there.
+//! A partition stalls if its record is bad, if something is down for everybody, or if this replica is broken, for
+//! example by a bad build. Only in the last case does it help to move the work, and this replica cannot tell the three
+//! apart. Ending the term with an error would not find out either: a group blames a member if the next worker runs for
+//! longer, and a consumer keeps running beside a bad record. So this replica lets another one try the partition, and
+//! reads the result in the partition's row.
 //!
-//! A handler's failure of the last kind is also an *excuse*: no failure of this handler counts until it commits,
-//! another replica gets past that stall, or the excuse expires. A skip does not end it, because that shows no
-//! handler that works. A replica that was unfit for its handler, and has not committed since, has no excuse, and
-//! offers each stall. Otherwise two broken replicas that are tried again would excuse each other.
+//! # One stall
+//! A [`Case`] follows one stall of the handler or the source through these [`Stage`]s:
 //!
-//! Ending the term with an error would not do. A group compares failures by how long the next worker runs, whereas a
-//! consumer runs on beside a bad record.
+//! 1. `Held`: the partition stays here. The stall is too young, or another replica has already failed at it.
+//! 2. `Offered`: this replica tries to hand the partition's lease over. That begins after a minute without progress, or
+//!    after 7 s if the handler has committed nothing here since it failed. In that second case this replica also
+//!    declines all handoffs, so a fault of all handlers moves work only to replicas that have not met the fault.
+//! 3. `Gone`: another replica has the lease. This replica declines that lease, and keeps reading the row.
+//! 4. `Decided`: the row has shown the result.
+//!    * If the next holder has got past the stall, this replica has a [`Penalty`]. It is then quarantined, or unfit if
+//!      its handler has committed nothing since the stall. The penalty ends early if all other members of the group
+//!      have stepped back too, but the lease stays declined.
+//!    * If the next holder has failed too, nobody is blamed, and the partition stays there.
+//!
+//! # A fault that several replicas share
+//! If the handler fails on two replicas, its failures in other partitions probably have the same cause, and moving each
+//! of them would only interrupt work. So this replica gets an [`Excuse`], during which no failure of the handler counts.
+//! The excuse ends when the handler commits, when another replica gets past that stall, or when it expires. A skip does
+//! not end the excuse, because a skip shows no handler that works.
+//!
+//! Two broken replicas could excuse each other in that way. So a replica whose handler has caused a penalty is
+//! *distrusted* until the handler commits. A distrusted replica gets no excuse, and offers each stall.
 
 use super::{
     times::{

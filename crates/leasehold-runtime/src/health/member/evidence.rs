@@ -1,4 +1,4 @@
-//! The observations from which `member_health` decides whether a member of a group is faulty.
+//! The observations from which [`MemberHealth`](super::MemberHealth) decides whether a member of a group is faulty.
 //!
 //! They come from the leases of the shards, and from the *plan*, which says who should lead each shard. A
 //! faulty member goes into *quarantine*, where it gets no new shards.

@@ -6,7 +6,7 @@
 //! to have the same job. It runs none while the ledger says that another version of the job is in force.
 //!
 //! Each replica records a [`VersionEntry`] in the *roster* `versions~HASH`, a list in the store whose entries
-//! expire. Unlike the ledger, it has the jobs of all replicas, also of those of 0.1.12. Entries are
+//! expire. Unlike the ledger, it has the jobs of all replicas, and not only the one in force. Entries are
 //! not withdrawn, so they outlast a restart. A definition without entries is assumed to have a different job.
 
 use super::{job::JobVersion, roster::hash, settings::Settings};

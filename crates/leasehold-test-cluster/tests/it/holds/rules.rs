@@ -1,4 +1,4 @@
-//! The rules in the header of `crates/leasehold-runtime/src/queue.rs`, for a finished history whose times are those
+//! The rules in the header of `crates/leasehold-runtime/src/node/queue.rs`, for a finished history whose times are those
 //! of one clock.
 
 use super::history::{Call, Ending, History, Method, Scene, Settings, TermRecord};
