@@ -87,7 +87,7 @@ impl WeakNode {
 
 impl Node {
     /// Opens the store at `url`, and starts a node on it with a generated replica id.
-    /// [`connect`](crate::client::connect) lists the addresses. [`Node::builder`] has more options.
+    /// [`connect`](crate::connect) lists the addresses. [`Node::builder`] has more options.
     ///
     /// ```
     /// # #[tokio::main(flavor = "current_thread")]

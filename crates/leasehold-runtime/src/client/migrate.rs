@@ -15,7 +15,7 @@ use leasehold_core::{
 /// steps.
 ///
 /// # Errors
-/// Fails like [`connect`](crate::client::connect), and with the kind `NotLaidOut` while a process that uses the
+/// Fails like [`connect`](crate::connect), and with the kind `NotLaidOut` while a process that uses the
 /// earlier layout holds a lease or a gate (a lock on a resource). If the [outcome is
 /// unknown](StoreError::is_unknown), the store may be fully or partly migrated, so call this function again.
 pub async fn migrate(url: &str) -> Result<(), StoreError> {
