@@ -13,13 +13,14 @@ const CREATE_TABLE: [&str; 3] =
 const CREATE_FUNCTION: [&str; 1] = ["CREATE OR REPLACE FUNCTION @schema@."];
 
 /// A script, and the models of the objects that it adds.
-#[derive(Debug, Clone)]
+#[derive(Debug)]
 pub struct Installer {
     /// Statements of PL/pgSQL that may be repeated, with `@schema@` for the quoted schema. The schema may have
     /// objects of users too, so only those count that the script creates by `CREATE TABLE`, `CREATE OR REPLACE VIEW` or
     /// `CREATE OR REPLACE FUNCTION`. The script may use the variables `schema_id` and `command`, and set `new_owner`.
     pub script: String,
-    /// The table whose owner gets all new objects, and whose rights and publications a new table gets.
+    /// The table whose rights and publications a new table gets. Its owner is the default of `new_owner`, which gets
+    /// all new objects.
     pub model_table: &'static str,
     /// A pattern of `LIKE` for the names of the model functions. Exactly the roles that may call one of those may call
     /// a new function, if both agree in `SECURITY DEFINER`. Other new functions keep the rights that the script sets.

@@ -40,6 +40,12 @@ const SEAL: &str = r#"format('SELECT @revision@ -- %s', hashtextextended(concat(
       AND has_function_privilege('public', oid, 'EXECUTE') THEN 'open' END) COLLATE "C" FROM pg_proc
     WHERE pronamespace = '@schema@'::regnamespace AND proname = ANY ('{@functions@}') ORDER BY 1)), 0))"#;
 
+/// New functions run with their owner's rights, and call the earlier ones. So they need the owner of those, which may
+/// not be that of the tables.
+const CHOOSE_OWNER: &str = "new_owner := coalesce((SELECT proowner FROM pg_proc
+  WHERE pronamespace = schema_id AND proname = ANY ('{@functions@}') ORDER BY oid LIMIT 1), new_owner);
+";
+
 const WRITE_SEAL: &str = "
 EXECUTE format('CREATE OR REPLACE FUNCTION @schema@.@name@_revision() RETURNS integer LANGUAGE sql AS %L', @seal@);";
 
@@ -57,8 +63,9 @@ impl Objects {
 
     fn sql(&self, quoted_schema: &str, is_start: bool) -> String {
         // The seal is part of the script, so that it gets the same owner.
-        let mut sealing = self.installer.clone();
-        sealing.script += &WRITE_SEAL.replace("@name@", self.name);
+        let script =
+            [CHOOSE_OWNER, &self.installer.script, &WRITE_SEAL.replace("@name@", self.name)].concat();
+        let sealing = Installer { script, ..self.installer };
         concat!(include_str!("version.sql"), include_str!("objects.sql"))
             .replace("@installer@", &sealing.block())
             .replace("@seal@", SEAL)

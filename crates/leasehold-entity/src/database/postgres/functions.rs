@@ -358,5 +358,5 @@ fn thorough_check(tables: &[String]) -> String {
 
 #[test]
 fn a_change_of_the_sql_raises_the_revision() {
-    crate::database::revision::assert_describes(&install_sql("leasehold").unwrap(), (4, 4_112_238_711));
+    crate::database::revision::assert_describes(&install_sql("leasehold").unwrap(), (4, 3_547_384_579));
 }

@@ -65,8 +65,8 @@ PERFORM set_config('lock_timeout', '2s', true);
 
 @installer@
 PERFORM set_config('lock_timeout', patience, true);
-EXCEPTION WHEN duplicate_table OR duplicate_object OR unique_violation OR insufficient_privilege OR read_only_sql_transaction
-  OR lock_not_available THEN
+EXCEPTION WHEN duplicate_table OR duplicate_column OR duplicate_object OR unique_violation OR insufficient_privilege
+  OR read_only_sql_transaction OR lock_not_available THEN
   IF is_new THEN
     RAISE;
   END IF;
