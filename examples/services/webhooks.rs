@@ -50,13 +50,8 @@ async fn main() -> Result<(), BoxError> {
     // After a redirect, the 200 of a login page would count as a delivery. A proxy cannot reach our loopback.
     let client = Client::builder().redirect(Policy::none()).no_proxy().build()?;
     let hooks = orders.relay("hooks").await?.timeout(Duration::from_secs(10));
-    let relay = hooks.clone();
-    let election = node.election("hooks").lead(move |term| {
-        let client = client.clone();
-        let customers = customers.clone();
-        relay.run(term, move |call: Call<Order>| {
-            post_order(client.clone(), format!("{customers}/{}", call.key()), call)
-        })
+    let election = hooks.start(&node, (client, customers), async |(client, customers), call| {
+        post_order(client.clone(), format!("{customers}/{}", call.key()), call).await
     });
     let _election = election.await?;
 

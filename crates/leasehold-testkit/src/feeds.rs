@@ -30,6 +30,7 @@ pub async fn assert_contract<D: Queues>(database: &D, opened: &D::Handle) {
     run! { database, opened;
         subscriptions::a_subscription_begins_where_it_asks_and_only_once
         subscriptions::each_shard_reads_its_own_keys_in_order
+        subscriptions::a_search_finds_the_last_record_of_each_key_in_its_range
         subscriptions::a_read_ends_after_four_megabytes
         subscriptions::an_offset_moves_only_from_its_position_to_a_record_of_the_topic
         subscriptions::a_split_gives_each_shard_the_offset_of_its_parent

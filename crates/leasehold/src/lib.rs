@@ -44,6 +44,7 @@
 //! | read and write data that former holders cannot change | [`Term::open`], [`resource`], and the module `fence` |
 //! | apply each record of a feed to your database once | [`feed`] |
 //! | keep such a feed in that database, for several consumers | [`topic`] |
+//! | follow a topic on any replica, for a cache or a browser | [`topic::Topic::follow`] |
 //! | list, pause, rewind or wait for consumers | [`admin`] |
 //! | send a topic's records to the outside world, in order for each key | [`relay`] |
 //! | spread work over the replicas | [`shards`] |

@@ -13,11 +13,12 @@ pub(super) use tables::lowest_offset;
 pub use tables::{Entry, Tables, not_subscribed, time_of};
 
 use super::{
-    destination::{Key, Row},
+    destination::{Key, OLDEST, Row},
     offsets::Offsets,
 };
 use crate::{FencedError, TraceContext, model::nonce};
 use std::{
+    collections::{BTreeMap, BTreeSet},
     fmt,
     sync::atomic::{AtomicU64, Ordering},
     time::{Duration, SystemTime},
@@ -51,7 +52,7 @@ pub enum Start {
 }
 
 /// A place in a topic. It is stored as `number@stamp`, or as `number` by `subscribe` or an operator.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Offset {
     /// The number of the last record that was passed. Numbers begin at 1, and have no holes.
     pub number: u64,
@@ -70,6 +71,15 @@ impl Offset {
         };
         // The databases have only signed numbers.
         Some(Self { number: u64::try_from(number.parse::<i64>().ok()?).ok()?, stamp })
+    }
+}
+
+impl Row {
+    /// Returns the position of a topic's row, paused or not, if it is an offset.
+    #[must_use]
+    pub fn topic_offset(&self) -> Option<Offset> {
+        let position = self.unpaused_position();
+        Offset::parse(if position == OLDEST { "0" } else { position })
     }
 }
 
@@ -98,6 +108,12 @@ pub struct Shard {
 }
 
 impl Shard {
+    /// Returns the shard that has all records of a topic, and belongs to no consumer.
+    #[must_use]
+    pub fn whole(topic: &str) -> Self {
+        Self { topic: topic.to_owned(), consumer: String::new(), index: 0, count: 1 }
+    }
+
     /// Returns the shard whose row has this key, if that is a topic's.
     #[must_use]
     pub fn of(key: &Key) -> Option<Self> {
@@ -300,6 +316,16 @@ pub trait Log: Offsets {
         limit: usize,
     ) -> impl Future<Output = Result<Read, FencedError>> + Send;
 
+    /// Returns the highest number of each of these hashes that has a record after `after` and up to `last`. Those two are
+    /// at most [`MAX_READ_NUMBERS`] apart.
+    fn last_numbers(
+        &self,
+        topic: &str,
+        hashes: &BTreeSet<u64>,
+        after: u64,
+        last: u64,
+    ) -> impl Future<Output = Result<BTreeMap<u64, u64>, FencedError>> + Send;
+
     /// Is [`Destination::swap`](super::Destination::swap) for the row of `shard`, in as many round trips. It also returns `false` unless the
     /// record at `offset` has its stamp, and the subscription has the shard's count.
     fn advance(
@@ -319,7 +345,8 @@ pub trait Log: Offsets {
 /// A database whose topics take a record in `Tx`, which is a reference to a transaction or a connection.
 #[diagnostic::on_unimplemented(
     message = "a topic of `{Self}` cannot append in `{Tx}`",
-    note = "pass a reference to a transaction of the same client: `&mut tx` for sqlx, and otherwise `&tx`"
+    note = "pass a transaction of the same client: `&mut tx` for sqlx, `&mut *tx` in a handler, `&*tx` for deadpool, and otherwise `&tx`",
+    note = "without a transaction, call `send(key, &value)`"
 )]
 pub trait Append<Tx>: Log {
     /// Appends the record, and returns its id.

@@ -39,7 +39,10 @@ use leasehold_core::{
     },
 };
 use leasehold_postgres_locks::work::FLUSH;
-use std::time::Duration;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 use tokio_postgres::error::SqlState;
 
 /// Lets the server end a wait for a lock before the client gives up.
@@ -211,6 +214,24 @@ impl<C: Client> Log for GenericDatabase<C> {
         decode::read(&self.ask(&[], select).await?)
     }
 
+    async fn last_numbers(
+        &self,
+        topic: &str,
+        hashes: &BTreeSet<u64>,
+        after: u64,
+        last: u64,
+    ) -> Result<BTreeMap<u64, u64>, FencedError> {
+        let hashes: Vec<_> = hashes.iter().map(|hash| hash.cast_signed().to_string()).collect();
+        let select = format!(
+            "hash, number FROM {}.topic_last_numbers({}, '{{{}}}', {after}, {last})",
+            self.schema,
+            text(topic),
+            hashes.join(",")
+        );
+        let rows = self.ask(&[], select).await?;
+        rows.iter().map(|row| Ok((row.required::<i64>(0)?.cast_unsigned(), row.required(1)?))).collect()
+    }
+
     async fn advance(
         &self,
         tx: &mut C::Transaction,
@@ -268,8 +289,8 @@ pub(crate) fn remedy(quoted_schema: &str, code: Option<&SqlState>) -> Option<Str
             ))
         }
         SqlState::INSUFFICIENT_PRIVILEGE => Some(format!(
-            "grant this role what `leasehold doctor --print-sql --role NAME --database URL` prints; a producer \
-             needs only USAGE ON SCHEMA {quoted_schema}, and EXECUTE ON FUNCTION {quoted_schema}.append"
+            "grant this role what `leasehold doctor --print-sql --role NAME --database URL` prints; a role that only \
+             appends needs just USAGE ON SCHEMA {quoted_schema}, and EXECUTE ON FUNCTION {quoted_schema}.append"
         )),
         _ => None,
     }

@@ -24,7 +24,12 @@ use leasehold_core::{
     },
 };
 use rusqlite::{Connection, TransactionBehavior};
-use std::{fs::canonicalize, future::ready, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fs::canonicalize,
+    future::ready,
+    time::Duration,
+};
 use tables::File;
 use tokio::task::spawn_blocking;
 
@@ -143,8 +148,20 @@ impl Log for Database {
     }
 
     async fn look(&self, topics: &[(String, u64)]) -> Result<Vec<Look>, FencedError> {
+        let empty = Look { head: 0, has_more: false, is_locked: false, cost: Duration::ZERO, slots: None };
+        let without_tables = vec![empty; topics.len()];
         let topics = topics.to_vec();
-        self.consume_topics(move |file| file.look(&topics)).await
+        Ok(self.read_topics(move |file| file.look(&topics)).await?.unwrap_or(without_tables))
+    }
+
+    /// A follower may start before any producer or subscription has created the tables.
+    async fn number_all(&self, topic: &str) -> Result<u64, FencedError> {
+        let topic = topic.to_owned();
+        let head = move |file: File<'_>| file.head(&topic);
+        match self.read_topics(head.clone()).await? {
+            Some(head) => Ok(head),
+            None => self.change_topics(head).await,
+        }
     }
 
     async fn read(&self, shard: &Shard, after: Offset, limit: usize) -> Result<Read, FencedError> {
@@ -154,6 +171,17 @@ impl Log for Database {
         }
         let shard = shard.clone();
         self.consume_topics(move |file| file.read(&shard, after, limit)).await
+    }
+
+    async fn last_numbers(
+        &self,
+        topic: &str,
+        hashes: &BTreeSet<u64>,
+        after: u64,
+        last: u64,
+    ) -> Result<BTreeMap<u64, u64>, FencedError> {
+        let (topic, hashes) = (topic.to_owned(), hashes.clone());
+        self.consume_topics(move |file| file.last_numbers(&topic, &hashes, after, last)).await
     }
 
     async fn advance(

@@ -17,6 +17,8 @@ macro_rules! under_trouble {
 }
 
 #[cfg(all(feature = "postgres", feature = "sqlite"))]
+mod events;
+#[cfg(all(feature = "postgres", feature = "sqlite"))]
 mod feeds;
 #[cfg(feature = "file")]
 mod file;

@@ -201,3 +201,23 @@ async fn on_postgres_with_the_grants_of_the_release_after_the_owner_has_migrated
     connect(&keeper).await.install().await.unwrap();
     Box::pin(assert_goes_on(connect(&app).await)).await;
 }
+
+#[tokio::test]
+#[ignore = "needs PostgreSQL"]
+async fn new_functions_work_for_the_roles_of_the_release_if_the_tables_have_another_owner() {
+    let server = server().await;
+    restore(&server);
+    server.sql("CREATE ROLE stranger; ALTER TABLE leasehold.topic_subscription OWNER TO stranger; GRANT ALL ON leasehold.topic_subscription TO keeper");
+    leasehold::migrate(&url_of(&server, "postgres")).await.unwrap();
+    let orders = deadpool(&url_of(&server, "app"), 2).topic::<u32>("new");
+    assert!(!orders.revive("nobody").await.unwrap());
+    orders.subscribe("totals", 1, leasehold::topic::Start::First).await.unwrap();
+    orders.send("ann", &1).await.unwrap();
+    orders
+        .subscription("totals")
+        .await
+        .unwrap()
+        .caught_up("bob", leasehold_testkit::steps::PATIENCE)
+        .await
+        .unwrap();
+}

@@ -20,7 +20,7 @@
 // | `tag` | records whose offset a row is, and how its source is rewound |
 // | `telemetry` | logs, measures and traces |
 //
-// `fitness/stalls` decides whether a stall is this replica's fault.
+// `health/fitness/stalls` decides whether a stall is this replica's fault.
 
 mod child;
 mod colocated;
@@ -39,7 +39,7 @@ mod transaction;
 pub(crate) use colocated::Colocated;
 pub(crate) use failure::{call, catch_panic};
 pub(crate) use runner::{Copier, RoundEnd};
-pub(crate) use settings::{validate_key, validate_offset};
+pub(crate) use settings::{Settings, validate_key, validate_offset};
 pub(crate) use source::BadRecord;
 pub(crate) use tag::Tag;
 

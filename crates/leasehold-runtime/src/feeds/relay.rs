@@ -11,7 +11,7 @@
 //!     topic::{Start, Topics},
 //! };
 //!
-//! async fn notify(call: Call<u64>) -> Result<(), BoxError> {
+//! async fn notify((): &(), call: Call<u64>) -> Result<(), BoxError> {
 //!     println!("telling {} of {} cents, with the idempotency key {}", call.key(), call.value(), call.id());
 //!     Ok(())
 //! }
@@ -20,8 +20,7 @@
 //!     let orders = db.topic::<u64>("orders");
 //!     orders.subscribe_relay("hooks", Start::First).await?; // once, where you create your tables
 //!
-//!     let hooks = orders.relay("hooks").await?;
-//!     Ok(node.election("hooks").lead(move |term| hooks.run(term, notify)).await?)
+//!     Ok(orders.relay("hooks").await?.start(node, (), notify).await?)
 //! }
 //! ```
 //!
@@ -62,5 +61,5 @@ mod runner;
 
 pub(crate) use handle::MAX_LISTED_KEYS;
 
-pub use call::Call;
+pub use call::{Call, SendFunction};
 pub use handle::{ParkedKey, Relay};

@@ -2,28 +2,29 @@
 //!
 //! A producer [appends](Topic::append) in its own transaction, so a record exists exactly if that transaction has
 //! committed. Each consumer is [subscribed](Topic::subscribe) once, with its own count of shards, and then runs as
-//! a [`Consumer`](crate::feed::Consumer). `docs/guide/topics.md` has complete programs.
+//! shards that are [started](Subscription::start) on every replica. Any process can also [follow](Topic::follow) a topic.
+//! `docs/guide/topics.md` has complete programs.
 //!
 //! ```
 //! use leasehold::{
 //!     BoxError, Node,
-//!     feed::Handler,
 //!     shards::Shards,
-//!     topic::{Event, Start, Topics},
+//!     topic::{Start, TopicName, Topics},
 //! };
 //!
-//! async fn start<D: Topics>(
-//!     node: &Node,
-//!     db: &D,
-//!     handler: impl Handler<D::Transaction, Event<u64>> + Clone,
-//! ) -> Result<Shards, BoxError> {
-//!     let orders = db.topic::<u64>("orders");
+//! const ORDERS: TopicName<u64> = TopicName::new("orders");
+//!
+//! async fn start(node: &Node, db: &impl Topics) -> Result<Shards, BoxError> {
+//!     let orders = db.topic(ORDERS);
 //!     orders.subscribe("totals", 16, Start::First).await?; // once, where you create your tables
 //!     orders.send("ann", &350).await?;
 //!
 //!     let totals = orders.subscription("totals").await?;
-//!     let group = node.shards(totals.group(), totals.count());
-//!     Ok(group.lead(move |shard, term| totals.consumer(term, shard, handler.clone()).run()).await?)
+//!     let shards = totals.start(node, (), async |(), _tx, events| {
+//!         println!("{} orders; write them through the transaction", events.len());
+//!         Ok(())
+//!     });
+//!     Ok(shards.await?)
 //! }
 //! ```
 //!
@@ -71,30 +72,43 @@
 // |---|---|
 // | `handle` | appends, and manages subscriptions |
 // | `subscription` | makes the consumers of one subscription |
+// | `closure` | runs an async closure as their handler |
 // | `source` | reads one shard |
+// | `follow` | reads without a lease |
+// | `waits` | waits until a consumer has applied a key's records |
 // | `watcher` | looks for new records, wakes shards, and measures lags |
 // | `pace` | decides when to look, without I/O |
 // | `limits` | checks names and sizes |
 //
 // The core's `feed/topic` says what all of that needs of a database.
 
+mod closure;
 mod delay;
+mod end;
 mod error;
+mod event;
+mod follow;
 mod handle;
 mod limits;
+mod name;
 mod pace;
 mod source;
 mod subscription;
+mod waits;
 mod watcher;
 
+pub(crate) use end::{find as find_end, unstamped};
 pub(crate) use limits::{
     group_name, relay_subscription, validate_count, validate_subscription, validate_topic,
 };
-pub(crate) use source::decode;
 pub(crate) use subscription::QUIET_READ_INTERVAL;
 
+pub use closure::SendHandler;
 pub use error::{TopicError, TopicErrorKind};
+pub use event::Event;
+pub use follow::{Follow, FollowError, Page, Pages, Position};
 pub use handle::{Lag, Monitor, Topic, Topics};
 pub use leasehold_core::internal::feed::topic::Start;
-pub use source::{Event, ShardSource};
+pub use name::{AsTopicName, TopicName};
+pub use source::ShardSource;
 pub use subscription::Subscription;

@@ -19,6 +19,9 @@ pub enum ConfigError {
     /// The durations cannot work together.
     #[error(transparent)]
     Timing(#[from] TimingError),
+    /// A setting of a consumer or a relay is out of its range, as the text says.
+    #[error("{0}")]
+    Feed(String),
     /// `max_silence` is not longer than the time between two renewals, which is how often heartbeats are
     /// checked.
     #[error(

@@ -322,6 +322,17 @@ impl<T: Send + 'static> Log for TestResource<T> {
         self.read_topics(move |view| view.read(&shard, after, limit)).await
     }
 
+    async fn last_numbers(
+        &self,
+        topic: &str,
+        hashes: &BTreeSet<u64>,
+        after: u64,
+        last: u64,
+    ) -> Result<BTreeMap<u64, u64>, FencedError> {
+        let (topic, hashes) = (topic.to_owned(), hashes.clone());
+        self.read_topics(move |view| view.last_numbers(&topic, &hashes, after, last)).await
+    }
+
     async fn advance(
         &self,
         tx: &mut TestTransaction<T>,

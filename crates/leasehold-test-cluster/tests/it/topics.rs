@@ -3,6 +3,7 @@
 mod admin;
 #[cfg(feature = "_all-tests")]
 mod contract;
+mod following;
 mod operating;
 mod shop;
 mod watching;

@@ -35,7 +35,7 @@ impl<'a, D: Queues> Subject<'a, D> {
 
     /// Appends a record, and gives it its number.
     pub(super) async fn send(&self, key: &str, value: &str) {
-        let hash = u64::from_be_bytes(*Sha256::digest(key).first_chunk().expect("32 bytes"));
+        let hash = hash_of(key);
         let (key, value) = (key.to_owned(), value.to_owned());
         let record = NewRecord { topic: self.topic.clone(), key, hash, value, trace: TraceContext::NONE };
         self.database.send(record).await.expect("a record is appended");
@@ -157,6 +157,10 @@ impl<'a, D: Queues> Subject<'a, D> {
         let error = result.expect_err("it must be refused");
         assert_eq!(D::refusal_of(&error), Some(refusal), "{}: {error}", self.topic);
     }
+}
+
+pub(super) fn hash_of(key: &str) -> u64 {
+    u64::from_be_bytes(*Sha256::digest(key).first_chunk().expect("32 bytes"))
 }
 
 /// Returns the offset after this number, as an operator gives it.

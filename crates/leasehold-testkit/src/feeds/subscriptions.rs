@@ -1,6 +1,6 @@
 //! The cases for records, subscriptions and offsets.
 
-use super::subject::{HOUR, Subject, after, describe};
+use super::subject::{HOUR, Subject, after, describe, hash_of};
 use leasehold_core::internal::feed::{
     destination::Row,
     offsets::{Edit, Skip},
@@ -147,4 +147,20 @@ pub(super) async fn an_edit_stores_its_rows_and_its_skip<D: Queues>(s: Subject<'
     assert_eq!((locked.rows[1].position.as_str(), locked.trimmed), ("?", 2));
     assert_eq!(s.database.peek(&keys[0]).await.expect("a row"), Some(row));
     assert_eq!(s.database.skips(Some("editor")).await.expect("the skips"), [skip]);
+}
+
+pub(super) async fn a_search_finds_the_last_record_of_each_key_in_its_range<D: Queues>(s: Subject<'_, D>) {
+    // The hash of `a` is negative as a signed number.
+    s.produce("badcada").await;
+    let hashes = ["a", "b", "d", "z"].map(hash_of).into();
+    for (after, last, wanted) in
+        [(0, 7, &[("a", 7), ("b", 1), ("d", 6)][..]), (1, 5, &[("a", 5), ("d", 3)]), (3, 4, &[]), (7, 9, &[])]
+    {
+        let found = s.database.last_numbers(&s.topic, &hashes, after, last).await.expect("a search");
+        assert_eq!(
+            found,
+            wanted.iter().map(|(key, number)| (hash_of(key), *number)).collect(),
+            "{after} to {last}"
+        );
+    }
 }

@@ -11,6 +11,7 @@ use crate::{
     feed::destination::{Key, Row, UNDECIDED},
 };
 use std::{
+    collections::{BTreeMap, BTreeSet},
     iter::successors,
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
@@ -182,9 +183,10 @@ pub trait Tables {
         }
         let below = offsets.into_iter().min().unwrap_or(0);
         let newest = self.now()?.saturating_sub(i64::try_from(age.as_micros()).unwrap_or(i64::MAX));
-        let entries = self.entries(topic, 1, MAX_TRIM_RECORDS)?;
+        let entries = self.entries(topic, 1, MAX_TRIM_RECORDS + 1)?;
+        // The record before the first young one may have been a follower's position until recently.
         let deleted =
-            entries.iter().take_while(|entry| entry.number < below && entry.stamp <= newest).count();
+            entries.windows(2).take_while(|pair| pair[0].number < below && pair[1].stamp <= newest).count();
         if let Some(last) = entries[..deleted].last() {
             self.delete(topic, last.number)?;
         }
@@ -236,6 +238,19 @@ pub trait Tables {
             passed = Some(Offset { number: last, stamp: stamp_of(self, &shard.topic, last)? });
         }
         Ok(Read::Records { records, passed, head })
+    }
+
+    /// Returns the highest number of each of these hashes in a range of numbers.
+    fn last_numbers(
+        &self,
+        topic: &str,
+        hashes: &BTreeSet<u64>,
+        after: u64,
+        last: u64,
+    ) -> Result<BTreeMap<u64, u64>, FencedError> {
+        let entries = self.entries(topic, after + 1, last.saturating_sub(after))?.into_iter();
+        let wanted = entries.filter(|entry| entry.number <= last && hashes.contains(&entry.hash));
+        Ok(wanted.map(|entry| (entry.hash, entry.number)).collect())
     }
 
     /// Returns whether the record at `offset` has its stamp, and the subscription has the shard's count.

@@ -23,7 +23,7 @@ const ENTRIES: &str =
     "@schema@.append(text, text, json, text), @schema@.subscribe(text, text, integer, bigint),
   @schema@.split(text, text, integer), @schema@.rename(text, text, text), @schema@.unsubscribe(text, text),
   @schema@.trim(text, interval, bigint), @schema@.topic_look, @schema@.topic_number_next,
-  @schema@.topic_read, @schema@.topic_confirm,
+  @schema@.topic_read, @schema@.topic_confirm, @schema@.topic_last_numbers,
   @schema@.topic_shards, @schema@.topic_lags, @schema@.subscribe_relay, @schema@.relay_round,
   @schema@.relay_statuses, @schema@.relay_parked, @schema@.relay_waiting, @schema@.relay_retry, @schema@.relay_skip,
   @schema@.relay_discard, @schema@.relay_rival, @schema@.revive(text, text), @schema@.topic_lock_history,
@@ -108,6 +108,6 @@ pub(crate) fn grant(quoted_schema: &str, quoted_role: &str) -> String {
 mod tests {
     #[test]
     fn a_change_of_the_sql_raises_the_revision() {
-        super::objects().assert_revision_describes_script(&[2_884_193_649, 4_265_144_620]);
+        super::objects().assert_revision_describes_script(&[2_884_193_649, 436_324_743]);
     }
 }

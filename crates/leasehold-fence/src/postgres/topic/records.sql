@@ -225,6 +225,21 @@ BEGIN
   RETURN NEXT;
 END$$;
 
+-- Returns the highest number of each of these hashes that has a record in a range, which is no longer than that of a read.
+CREATE OR REPLACE FUNCTION @schema@.topic_last_numbers(of_topic text, hashes bigint[], after bigint, up_to bigint)
+RETURNS TABLE (hash bigint, number bigint)
+LANGUAGE plpgsql STABLE @entry@
+AS $$
+DECLARE
+  t CONSTANT text COLLATE "C" := of_topic;
+BEGIN
+  -- With IS TRUE, the hashes are a set in memory, and not the other side of a join.
+  RETURN QUERY SELECT r.hash, max(r.number) FROM @schema@.topic_record r
+    WHERE r.topic = t AND r.number > after AND r.number <= least(up_to, after + @max read numbers@)
+      AND (r.hash IN (SELECT unnest(hashes))) IS TRUE
+    GROUP BY r.hash;
+END$$;
+
 -- Returns whether an offset may be stored. If the numbering of its record has survived, so has each earlier one.
 CREATE OR REPLACE FUNCTION @schema@.topic_confirm(topic text, consumer text, shards integer, number bigint, stamp bigint) RETURNS boolean
 LANGUAGE plpgsql STABLE @entry@

@@ -24,7 +24,8 @@ BEGIN
 END$$;
 
 -- Deletes the oldest records that are older than the age and before the lowest offset, and returns how many. A topic
--- without subscriptions keeps all. With a limit of records, it also ends after 64 MiB.
+-- without subscriptions keeps all. The record before the first young one stays, because it may have been the end of a
+-- quiet topic, and so a follower's position, until recently. With a limit of records, it also ends after 64 MiB.
 CREATE OR REPLACE FUNCTION @schema@.trim(topic text, age interval, max_records bigint DEFAULT NULL) RETURNS bigint
 LANGUAGE plpgsql @entry@
 AS $$
@@ -47,9 +48,9 @@ BEGIN
     RETURN 0;
   END IF;
   kept := oldest + least(kept - oldest, max_records);
-  kept := coalesce((SELECT s.number FROM (
+  kept := coalesce((SELECT s.number - (began - s.added_at < age)::int FROM (
       SELECT r.number, r.added_at, sum(octet_length(r.value)) OVER (ORDER BY r.number ROWS UNBOUNDED PRECEDING) AS bytes
-      FROM @schema@.topic_record r WHERE r.topic = t AND r.number >= oldest AND r.number < kept ORDER BY r.number
+      FROM @schema@.topic_record r WHERE r.topic = t AND r.number >= oldest AND r.number <= kept ORDER BY r.number
     ) s WHERE began - s.added_at < age OR max_records IS NOT NULL AND s.bytes > 67108864 ORDER BY s.number LIMIT 1), kept);
   DELETE FROM @schema@.topic_record r WHERE r.topic = t AND r.number >= oldest AND r.number < kept;
   GET DIAGNOSTICS deleted = ROW_COUNT;

@@ -2,7 +2,7 @@
 
 use super::{
     error::AdminError,
-    history::{History, unstamped},
+    history::History,
     rules,
     selection::{Decision, Replay, Rows, Selection, Target, change},
     status::{Change, Stall, position_of},
@@ -12,7 +12,7 @@ use crate::{
     feeds::{
         feed::{validate_key, validate_offset},
         relay::{MAX_LISTED_KEYS, ParkedKey},
-        topic::{Topics, validate_count, validate_subscription},
+        topic::{Topics, unstamped, validate_count, validate_subscription},
     },
     observe::event::wall_clock,
 };

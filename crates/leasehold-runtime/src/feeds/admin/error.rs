@@ -92,6 +92,7 @@ impl From<TopicError> for AdminError {
         let kind = match error.kind() {
             TopicErrorKind::Invalid => AdminErrorKind::Invalid,
             TopicErrorKind::NotSubscribed => AdminErrorKind::NotFound,
+            TopicErrorKind::TimedOut => AdminErrorKind::TimedOut,
             TopicErrorKind::Failed => AdminErrorKind::Failed,
             TopicErrorKind::Unknown => AdminErrorKind::Unknown,
         };

@@ -4,7 +4,6 @@ use super::{
     consumer::ConsumerAdmin,
     error::{AdminError, AdminErrorKind},
     history::History,
-    rules::offset_of,
     selection::Rows,
     status::{Change, ConsumerStatus, PartitionStatus, position_of},
 };
@@ -190,7 +189,7 @@ impl<D: Topics> Feeds<D> {
                 && let Some(consumer) = &lag.consumer
             {
                 offsets.extend(
-                    rows.shards(topic, consumer, lag.count)?.iter().map(|shard| offset_of(&shard.row)),
+                    rows.shards(topic, consumer, lag.count)?.iter().map(|shard| shard.row.topic_offset()),
                 );
             }
         }
@@ -204,7 +203,7 @@ impl<D: Topics> Feeds<D> {
         }
         let history = History::of(&self.database, topic).await?;
         let last_old = history.offset_before(wall_clock().checked_sub(age).unwrap_or(UNIX_EPOCH)).await?;
-        Ok(last_old.number.min(lowest.saturating_sub(1)).saturating_sub(history.trimmed))
+        Ok(last_old.number.min(lowest).saturating_sub(1 + history.trimmed))
     }
 }
 

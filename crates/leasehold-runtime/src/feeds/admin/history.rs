@@ -1,6 +1,7 @@
 //! Finds places in a topic, by the reads of a consumer with one shard.
 
 use super::error::AdminError;
+use crate::feeds::topic::unstamped;
 use leasehold_core::internal::feed::topic::{Log, Offset, Read, Shard, StoredRecord, time_of};
 use std::time::SystemTime;
 
@@ -14,13 +15,9 @@ pub(super) struct History<'a, D> {
     pub(super) trimmed: u64,
 }
 
-pub(super) const fn unstamped(number: u64) -> Offset {
-    Offset { number, stamp: None }
-}
-
 impl<'a, D: Log> History<'a, D> {
     pub(super) async fn of(database: &'a D, topic: &str) -> Result<Self, AdminError> {
-        let whole = Shard { topic: topic.to_owned(), consumer: String::new(), index: 0, count: 1 };
+        let whole = Shard::whole(topic);
         let trimmed = match database.read(&whole, unstamped(0), 1).await.map_err(AdminError::of_read)? {
             Read::Trimmed { skip_to } => skip_to,
             Read::Records { .. } | Read::Diverged => 0,

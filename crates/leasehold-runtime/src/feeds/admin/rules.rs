@@ -91,14 +91,8 @@ pub(super) fn rewind_after(key: &Key, row: &Row, offset: &str, now_millis: u64) 
 
 /// Is [`rewind_to_millis`] for the shard of a topic.
 pub(super) fn rewind_to_offset(row: &Row, offset: Offset) -> Row {
-    let is_before = offset_of(row).is_some_and(|own| own.number < offset.number);
+    let is_before = row.topic_offset().is_some_and(|own| own.number < offset.number);
     if is_before { row.clone() } else { move_to(row, &offset.to_string()) }
-}
-
-/// Returns the position of a topic's shard, if it has a valid one.
-pub(super) fn offset_of(row: &Row) -> Option<Offset> {
-    let position = row.unpaused_position();
-    Offset::parse(if position == OLDEST { "0" } else { position })
 }
 
 fn cannot_rewind(Key { consumer, source }: &Key, target: &str, method: &str) -> AdminError {

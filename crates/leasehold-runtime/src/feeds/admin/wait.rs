@@ -5,11 +5,10 @@
 
 use super::{
     error::{AdminError, AdminErrorKind},
-    history::unstamped,
-    rules::offset_of,
     selection::Target,
     status::PartitionStatus,
 };
+use crate::feeds::topic::find_end;
 use leasehold_core::{
     backoff::doubled,
     internal::feed::{
@@ -77,10 +76,10 @@ impl<D: Log> Wait<'_, D> {
             )));
         };
         self.target.topic = Some(topic.clone());
-        let whole = Shard { topic, consumer: String::new(), index: 0, count: 1 };
+        let whole = Shard::whole(&topic);
         let end = match self.end {
             Some(end) => end,
-            None => self.find_end(&whole).await?,
+            None => find_end(self.database, &topic).await.map_err(AdminError::of_read)?,
         };
         self.end = Some(end);
 
@@ -103,19 +102,8 @@ impl<D: Log> Wait<'_, D> {
         self.database.read(shard, after, 1).await.map_err(AdminError::of_read)
     }
 
-    async fn find_end(&self, whole: &Shard) -> Result<Offset, AdminError> {
-        let head = self.database.number_all(&whole.topic).await.map_err(AdminError::of_read)?;
-        if head > 0
-            && let Read::Records { records, .. } = self.read(whole, unstamped(head - 1)).await?
-            && let Some(last) = records.first()
-        {
-            return Ok(last.offset);
-        }
-        Ok(unstamped(head))
-    }
-
     async fn has_caught_up(&mut self, partition: &StoredRow, end: u64) -> Result<bool, AdminError> {
-        let Some(offset) = offset_of(&partition.row) else { return Ok(false) };
+        let Some(offset) = partition.row.topic_offset() else { return Ok(false) };
         let Some(shard) = Shard::of(&partition.key) else { return Ok(false) };
         if let Some(finding) = self.findings.get(&partition.key).filter(|finding| finding.offset == offset) {
             return Ok(finding.has_caught_up);

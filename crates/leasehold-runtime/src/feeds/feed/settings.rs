@@ -17,9 +17,9 @@ const MAX_TEXT_BYTES: usize = 1024;
 const MAX_BEGINNING_BYTES: usize = 64;
 
 #[derive(Debug, Clone)]
-pub(super) struct Settings {
-    pub(super) batch: usize,
-    pub(super) timeout: Duration,
+pub(crate) struct Settings {
+    pub(crate) batch: usize,
+    pub(crate) timeout: Duration,
     pub(super) poll: Duration,
     /// The pause while the source tells of each new record. Only a lost hint needs a poll then.
     pub(super) woken_poll: Duration,
@@ -47,7 +47,7 @@ impl Default for Settings {
 }
 
 impl Settings {
-    pub(super) fn validate(&self) -> Result<(), String> {
+    pub(crate) fn validate(&self) -> Result<(), String> {
         if !(1..=MAX_BATCH).contains(&self.batch) {
             return Err(format!(
                 "a consumer's batch must be 1 to {MAX_BATCH} records, but is {}",

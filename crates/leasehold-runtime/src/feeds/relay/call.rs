@@ -3,10 +3,7 @@
 use super::error_text::storable;
 use crate::{
     BoxError,
-    feeds::{
-        feed,
-        topic::{Event, decode},
-    },
+    feeds::{feed, topic::Event},
     support::supervision::error_text,
 };
 use leasehold_core::{
@@ -29,9 +26,39 @@ use std::{
 /// One attempt to deliver a record, as the function of [`Relay::run`](super::Relay::run) gets it.
 pub struct Call<T> {
     event: Event<T>,
-    added_at: SystemTime,
     failures: u32,
     wish: Wish,
+}
+
+/// Says that the future of a [relay's function](super::Relay::start) is `Send`. Each such async closure or function
+/// implements it.
+pub trait SendFunction<'a, S: 'a, T>: FnOnce(&'a S, Call<T>) -> Self::Future {
+    /// The future of one call.
+    type Future: Future<Output = Result<(), BoxError>> + Send;
+}
+
+impl<'a, S: 'a, T, F, Fut> SendFunction<'a, S, T> for F
+where
+    F: FnOnce(&'a S, Call<T>) -> Fut,
+    Fut: Future<Output = Result<(), BoxError>> + Send,
+{
+    type Future = Fut;
+}
+
+/// Lends `state` to each call. The header of `topic/closure.rs` explains the bounds.
+pub(super) fn with_state<S, T, F>(
+    state: Arc<S>,
+    function: F,
+) -> impl Fn(Call<T>) -> BoxFuture<'static, Result<(), BoxError>> + Send + Sync + 'static
+where
+    S: Send + Sync + 'static,
+    T: Send + 'static,
+    F: for<'a> SendFunction<'a, S, T> + Copy + Send + Sync + 'static,
+{
+    move |call| {
+        let state = state.clone();
+        Box::pin(async move { function(&*state, call).await })
+    }
 }
 
 /// The last argument of [`Call::retry_in`].
@@ -73,7 +100,7 @@ impl<T> Call<T> {
     /// Returns when the record was appended, by the database's clock.
     #[must_use]
     pub const fn added_at(&self) -> SystemTime {
-        self.added_at
+        self.event.added_at
     }
 
     /// Returns how many calls have failed for this record, under any leader. Those that a crash or a stop has cut off
@@ -111,8 +138,8 @@ where
     Box::new(move |delivery, wish| {
         let Delivery { number, id, key, value, added_at, trace, failures } = delivery;
         let offset = Offset { number, stamp: None };
-        let event = decode(StoredRecord { offset, id, key, value, added_at, trace })?.value;
-        Ok(Box::pin(function(Call { event, added_at, failures, wish })))
+        let event = Event::decode(StoredRecord { offset, id, key, value, added_at, trace })?;
+        Ok(Box::pin(function(Call { event, failures, wish })))
     })
 }
 

@@ -1,12 +1,12 @@
 //! A relay as its program and its operators use it.
 
 use super::{
-    call::{Call, erase},
+    call::{Call, SendFunction, erase, with_state},
     runner::{self, Settings},
 };
 use crate::{
-    BoxError, Term,
-    feeds::topic::{Start, Topic, TopicError, TopicErrorKind, Topics, relay_subscription},
+    BoxError, ConfigError, ElectError, Election, Node, Term,
+    feeds::topic::{Start, Topic, TopicError, TopicErrorKind, Topics, group_name, relay_subscription},
 };
 use leasehold_core::internal::feed::{
     relay::Parked,
@@ -24,7 +24,7 @@ pub(crate) const MAX_LISTED_KEYS: usize = 10_000;
 
 /// One relay of a topic in the database `D`, whose values have the type `T`. Clones are cheap.
 ///
-/// Only [`run`](Self::run) needs a term. The other methods work on any replica, also while no leader runs.
+/// [`start`](Self::start) runs it. The other methods work on any replica, also while no leader runs.
 pub struct Relay<D, T> {
     topic: Topic<D, T>,
     /// The name of the subscription.
@@ -109,6 +109,35 @@ impl<D: Topics, T> Relay<D, T> {
     pub const fn timeout(mut self, timeout: Duration) -> Self {
         self.settings.timeout = timeout;
         self
+    }
+
+    /// Joins the election of this relay, whose leader calls `function` for each record. Call it on every replica, and keep
+    /// the result. The lease is `topic/TOPIC/relay:NAME/1`. [`run`](Self::run) says what becomes of failed calls.
+    ///
+    /// All calls borrow `state`, such as an HTTP client. The closure itself must be `Copy`, so pass it what it needs in
+    /// that way.
+    ///
+    /// # Errors
+    /// `Config` if a setting is out of its range, and otherwise like [`ElectionBuilder::lead`](crate::ElectionBuilder::lead).
+    pub fn start<S, F>(
+        &self,
+        node: &Node,
+        state: S,
+        function: F,
+    ) -> impl Future<Output = Result<Election, ElectError>> + Send + use<D, T, S, F>
+    where
+        T: DeserializeOwned + Send + 'static,
+        S: Send + Sync + 'static,
+        F: AsyncFn(&S, Call<T>) -> Result<(), BoxError>,
+        F: for<'a> SendFunction<'a, S, T> + Copy + Send + Sync + 'static,
+    {
+        let relay = self.clone();
+        let election = node.election(group_name(self.topic.name(), &self.consumer, 1));
+        let state = Arc::new(state);
+        async move {
+            relay.settings.validate().map_err(ConfigError::Feed)?;
+            election.lead(move |term| relay.run(term, with_state(state.clone(), function))).await
+        }
     }
 
     /// Calls `function` for each record, until the term is [asked to stop](Term::quiescing). Return its result from

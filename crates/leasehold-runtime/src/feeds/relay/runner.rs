@@ -58,7 +58,7 @@ impl Default for Settings {
 }
 
 impl Settings {
-    fn validate(&self) -> Result<(), String> {
+    pub(super) fn validate(&self) -> Result<(), String> {
         if !(1..=MAX_AT_ONCE).contains(&self.at_once) {
             return Err(format!("a relay's `at_once` must be 1 to {MAX_AT_ONCE}, but is {}", self.at_once));
         }

@@ -21,6 +21,8 @@ pub enum TopicErrorKind {
     /// [`Topic::subscription`](super::Topic::subscription) has found no such consumer, or
     /// [`Topic::relay`](super::Topic::relay) no such relay.
     NotSubscribed,
+    /// The time of [`Subscription::caught_up`](super::Subscription::caught_up) is over.
+    TimedOut,
     /// The database has refused, and nothing was changed. [`source`](Error::source) leads to its client's error.
     Failed,
     /// The database has not answered. The call may have taken effect, or still may.

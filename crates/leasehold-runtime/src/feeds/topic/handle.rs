@@ -6,6 +6,7 @@
 use super::{
     error::{TopicError, TopicErrorKind},
     limits::{new_record, validate_count, validate_names, validate_subscription, validate_topic},
+    name::AsTopicName,
     pace::Hint,
     subscription::Subscription,
     watcher::{self, Attachment, Watcher},
@@ -33,8 +34,10 @@ const MAX_AGE: Duration = Duration::from_hours(100 * 365 * 24);
 pub trait Topics: Queues + for<'tx> Append<&'tx mut <Self as Destination>::Transaction> {
     /// Returns the topic of this name, whose values have the type `T`. It sends no request, because a topic is only
     /// a name. Each method of the topic fails if that is [invalid](super#limits).
-    fn topic<T>(&self, name: &str) -> Topic<Self, T> {
-        Topic { database: self.clone(), name: name.into(), value: PhantomData }
+    ///
+    /// Pass a [`TopicName`](super::TopicName), which fixes `T`, or a `&str`.
+    fn topic<T>(&self, name: impl AsTopicName<T>) -> Topic<Self, T> {
+        Topic { database: self.clone(), name: name.as_topic_name().into(), value: PhantomData }
     }
 
     /// Reports the [lags](crate::observe::Measurement::TopicLag) of all topics of this database, and the
@@ -248,7 +251,8 @@ impl<D: Topics, T> Topic<D, T> {
     /// Deletes the records that are older than `age`, and that all subscribed consumers have read. It returns their
     /// number. Call it from a [schedule](crate::schedule).
     ///
-    /// It keeps the record at the lowest offset, and all records of a topic without a subscription. Each of its
+    /// It keeps the record at the lowest offset, the one before the first young record, which may be the position of
+    /// a [follower](Self::follow), and all records of a topic without a subscription. Each of its
     /// transactions deletes up to 10,000 records. A consumer that later begins or is rewound before the oldest
     /// record stalls.
     ///

@@ -8,7 +8,11 @@
 //! 3. If the topic has diverged from the offset, the consumer loads its row again, as after any gap. Lost commits
 //!    have taken that row back too, so only a lasting difference stalls.
 
-use super::watcher::{Reader, Watcher};
+use super::{
+    Event,
+    end::BEGINNING,
+    watcher::{Reader, Watcher},
+};
 use crate::{
     BoxError, Term,
     feeds::feed::{BadRecord, Colocated},
@@ -16,7 +20,7 @@ use crate::{
 };
 use futures_util::FutureExt;
 use leasehold_core::{
-    BoxFuture, FencedError,
+    BoxFuture, FencedError, TraceContext,
     feed::{Batch, Gap, Record, Source},
     internal::{
         feed::{
@@ -24,15 +28,14 @@ use leasehold_core::{
             relay::Queues,
             topic::{Offset, Read, SPLIT, Shard, StoredRecord},
         },
-        json,
         sync::lock,
     },
 };
 use serde::de::DeserializeOwned;
 use std::{
-    any::type_name,
     fmt,
     marker::PhantomData,
+    mem,
     sync::{
         Arc, Mutex,
         atomic::{AtomicBool, Ordering::Relaxed},
@@ -43,29 +46,8 @@ use tokio::{runtime::Handle, sync::Notify, time::timeout};
 
 /// The pause after a read that has not found what a look had seen, as on a standby that lags.
 const STALE_READ_PAUSE: Duration = Duration::from_millis(250);
-const BEGINNING: Offset = Offset { number: 0, stamp: None };
 const NO_OFFSET: &str = "the position is no offset of a topic; give the number of the last record that was applied to \
     `leasehold feed rewind --after`";
-
-/// A record of a topic, as a [`Handler`](crate::feed::Handler) gets it in [`Record::value`].
-#[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct Event<T> {
-    /// A random UUID, which `append` has returned. Use it as the idempotency key of effects outside of the
-    /// database. Do not use the offset, whose number is given again after lost commits.
-    pub id: String,
-    /// The key, which has chosen the shard.
-    pub key: String,
-    /// The value.
-    pub value: T,
-}
-
-impl<T> Event<T> {
-    /// Creates an event, for the test of a handler.
-    pub fn new(id: impl Into<String>, key: impl Into<String>, value: T) -> Self {
-        Self { id: id.into(), key: key.into(), value }
-    }
-}
 
 /// The [`Source`] in the consumer of one shard of a topic. Only a [`Subscription`](super::Subscription) creates one.
 pub struct ShardSource<D, T> {
@@ -282,19 +264,12 @@ fn outage(error: FencedError) -> BoxError {
     cause_of(&error).into()
 }
 
-pub(crate) fn decode<T: DeserializeOwned>(stored: StoredRecord) -> Result<Record<Event<T>>, BadRecord> {
-    let StoredRecord { offset, id, key, value, added_at, trace } = stored;
-    let value = serde_json::from_str(&value).map_err(|error| {
-        let message = format!(
-            "the value of record {} (id {id}) does not decode as `{}`: {}; another release may read it",
-            offset.number,
-            type_name::<T>(),
-            json::explain::<T>(value.as_bytes(), &error)
-        );
-        BadRecord { message, offset: offset.to_string() }
-    })?;
-    let mut record = Record::new(offset, Event { id, key, value });
-    record.time = Some(added_at);
+fn decode<T: DeserializeOwned>(mut stored: StoredRecord) -> Result<Record<Event<T>>, BadRecord> {
+    let offset = stored.offset;
+    let time = Some(stored.added_at);
+    let trace = mem::replace(&mut stored.trace, TraceContext::NONE);
+    let mut record = Record::new(offset, Event::decode(stored)?);
+    record.time = time;
     record.trace = trace;
     Ok(record)
 }

@@ -41,7 +41,7 @@ use std::{
     time::Duration,
 };
 use tokio::{
-    runtime::Handle,
+    runtime::{self, Handle},
     sync::Notify,
     task::yield_now,
     time::{Instant, sleep_until, timeout, timeout_at},
@@ -57,7 +57,9 @@ static WATCHERS: Mutex<Vec<(DatabaseId, Weak<Watcher>)>> = Mutex::new(Vec::new()
 pub(super) struct Watcher {
     database: DatabaseId,
     node: Weak<ResourceTelemetry>,
-    /// The node's root actor. A session lock has none.
+    /// Without a node, nothing else ties the job to the runtime of its readers.
+    runtime: Option<runtime::Id>,
+    /// The node's root actor. Followers and a session lock have none.
     root: Option<ActorCell>,
     state: Mutex<State>,
     /// Tells the job that the next look is due earlier.
@@ -122,9 +124,24 @@ impl Watcher {
         node: &Arc<ResourceTelemetry>,
         root: Option<ActorCell>,
     ) -> Arc<Self> {
-        let node = Arc::downgrade(node);
+        Self::find_or_create(database, Arc::downgrade(node), None, root)
+    }
+
+    /// Returns the watcher that the followers of a database share on one runtime. It measures nothing.
+    pub(super) fn without_node(database: DatabaseId, runtime: &Handle) -> Arc<Self> {
+        Self::find_or_create(database, Weak::new(), Some(runtime.id()), None)
+    }
+
+    fn find_or_create(
+        database: DatabaseId,
+        node: Weak<ResourceTelemetry>,
+        runtime: Option<runtime::Id>,
+        root: Option<ActorCell>,
+    ) -> Arc<Self> {
         let mut all = lock(&WATCHERS);
-        if let Some(watcher) = watchers_of(&all, database).find(|watcher| watcher.node.ptr_eq(&node)) {
+        if let Some(watcher) = watchers_of(&all, database)
+            .find(|watcher| watcher.node.ptr_eq(&node) && watcher.runtime == runtime)
+        {
             return watcher;
         }
         let now = Instant::now();
@@ -135,7 +152,8 @@ impl Watcher {
             is_failing: false,
             lags_due: now,
         };
-        let watcher = Arc::new(Self { database, node, root, state: Mutex::new(state), hurry: Notify::new() });
+        let watcher =
+            Arc::new(Self { database, node, runtime, root, state: Mutex::new(state), hurry: Notify::new() });
         all.retain(|(_, watcher)| watcher.strong_count() > 0);
         all.push((database, Arc::downgrade(&watcher)));
         watcher
@@ -347,13 +365,13 @@ impl Drop for Attachment {
     }
 }
 
-struct Failure {
-    cause: String,
+pub(super) struct Failure {
+    pub(super) cause: String,
     has_timed_out: bool,
 }
 
 /// Sends a request that can neither hang nor end the task.
-async fn ask<T>(
+pub(super) async fn ask<T>(
     limit: Duration,
     request: impl Future<Output = Result<T, FencedError>>,
 ) -> Result<T, Failure> {

@@ -1,0 +1,66 @@
+//! A record of a topic with its decoded value.
+
+use crate::feeds::feed::BadRecord;
+use leasehold_core::internal::{feed::topic::StoredRecord, json};
+use serde::de::DeserializeOwned;
+use std::{
+    any::type_name,
+    time::{SystemTime, UNIX_EPOCH},
+};
+
+/// A record of a topic, as consumers and followers get it. Two events are equal if all but their times are.
+#[derive(Debug, Clone)]
+#[non_exhaustive]
+pub struct Event<T> {
+    /// A random UUID, which `append` has returned. Use it as the idempotency key of effects outside of the
+    /// database. Do not use the offset, whose number is given again after lost commits.
+    pub id: String,
+    /// The key, which has chosen the shard.
+    pub key: String,
+    /// The value.
+    pub value: T,
+    /// When the record was appended, by the database's clock.
+    pub added_at: SystemTime,
+}
+
+impl<T> Event<T> {
+    /// Creates an event, for the test of a handler. Its time is the start of 1970.
+    pub fn new(id: impl Into<String>, key: impl Into<String>, value: T) -> Self {
+        Self { id: id.into(), key: key.into(), value, added_at: UNIX_EPOCH }
+    }
+}
+
+impl<T: DeserializeOwned> Event<T> {
+    pub(crate) fn decode(record: StoredRecord) -> Result<Self, BadRecord> {
+        let value = decode_value(&record)?;
+        Ok(Self { id: record.id, key: record.key, value, added_at: record.added_at })
+    }
+
+    /// Is [`decode`](Self::decode) for a record that other followers need too.
+    pub(super) fn decode_shared(record: &StoredRecord) -> Result<Self, BadRecord> {
+        let value = decode_value(record)?;
+        Ok(Self { id: record.id.clone(), key: record.key.clone(), value, added_at: record.added_at })
+    }
+}
+
+fn decode_value<T: DeserializeOwned>(
+    StoredRecord { offset, id, value, .. }: &StoredRecord,
+) -> Result<T, BadRecord> {
+    serde_json::from_str(value).map_err(|error| {
+        let message = format!(
+            "the value of record {} (id {id}) does not decode as `{}`: {}; another release may read it",
+            offset.number,
+            type_name::<T>(),
+            json::explain::<T>(value.as_bytes(), &error)
+        );
+        BadRecord { message, offset: offset.to_string() }
+    })
+}
+
+impl<T: PartialEq> PartialEq for Event<T> {
+    fn eq(&self, other: &Self) -> bool {
+        (&self.id, &self.key, &self.value) == (&other.id, &other.key, &other.value)
+    }
+}
+
+impl<T: Eq> Eq for Event<T> {}

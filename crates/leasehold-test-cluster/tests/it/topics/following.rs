@@ -1,0 +1,222 @@
+//! Followers and sinks under faults, and what they cost. Time is simulated, so the bounds are exact.
+
+use crate::{MS, SECOND, seeds, support::waits::with_faults};
+use futures_util::future::{join_all, try_join_all};
+use leasehold::{
+    BoxError, Term,
+    topic::{FollowError, Position, Start, Subscription, TopicName, Topics},
+};
+use leasehold_core::internal::sync::lock;
+use leasehold_test_cluster::{
+    Replica, TestResource,
+    extension::{cut_off_database, refuse_looks, topic_requests},
+    run,
+};
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, Mutex},
+};
+use tokio::{
+    sync::mpsc::unbounded_channel,
+    time::{Instant, sleep},
+};
+
+const ORDERS: TopicName<u32> = TopicName::new("orders");
+
+type Database = TestResource<()>;
+/// The ids of the records that each follower has.
+type Copies = Arc<Mutex<BTreeMap<String, Vec<String>>>>;
+
+fn ids(database: &Database, key: Option<&str>) -> Vec<String> {
+    let events = database.events("orders").into_iter();
+    events.filter(|event| key.is_none_or(|key| event.key == key)).map(|event| event.id).collect()
+}
+
+async fn produce(database: &Database) -> ! {
+    loop {
+        _ = database.topic(ORDERS).send(&format!("k{}", rand::random_range(0..4)), &0).await;
+        sleep(rand::random_range(0..400) * MS).await;
+    }
+}
+
+/// Goes on from its position after each outage, and begins again only after a gap.
+async fn copy(database: Database, key: Option<&str>, name: String, copies: Copies) -> ! {
+    let mut position = Position::BEGINNING;
+    loop {
+        if position == Position::BEGINNING {
+            lock(&copies).insert(name.clone(), Vec::new());
+        }
+        let error: Result<(), FollowError> = async {
+            let follow = database.topic(ORDERS).follow().after(position);
+            let mut pages = if let Some(key) = key { follow.key(key).await? } else { follow.await? };
+            loop {
+                let page = pages.next().await.expect("only an error ends the stream")?;
+                lock(&copies).get_mut(&name).unwrap().extend(page.events.into_iter().map(|event| event.id));
+                position = page.position;
+                // Some pages wait for their follower.
+                sleep(rand::random_range(0..20_u32).saturating_sub(17) * SECOND).await;
+            }
+        }
+        .await;
+        if error.is_err_and(|error| error.is_gap()) {
+            position = Position::BEGINNING;
+        }
+        sleep(SECOND).await;
+    }
+}
+
+/// The sink of the guide, in a value that a test can restore.
+async fn fill(
+    search: Subscription<Database, u32>,
+    sink: Arc<Mutex<(Position, Vec<String>)>>,
+    term: Term,
+) -> Result<(), BoxError> {
+    let mut position = lock(&sink).0;
+    let mut pages = match search.pages(&term, position).await {
+        Err(error) if error.is_gap() => {
+            *lock(&sink) = (Position::BEGINNING, Vec::new());
+            return Err(error.into());
+        }
+        pages => pages?,
+    };
+    while let Some(page) = pages.next().await {
+        let page = page?;
+        let mut sink = lock(&sink);
+        if sink.0 != position {
+            return Err("the sink has another position".into());
+        }
+        position = page.position;
+        sink.0 = position;
+        sink.1.extend(page.events.into_iter().map(|event| event.id));
+    }
+    Ok(())
+}
+
+#[test]
+#[ignore = "takes long"]
+fn followers_and_a_restored_sink_end_with_exactly_the_topic_after_faults_and_lost_commits() {
+    run(seeds(4), async |cluster| {
+        let database = cluster.resource(());
+        database.topic(ORDERS).subscribe("search", 1, Start::First).await?;
+        let copies = Copies::default();
+        let sink = Arc::new(Mutex::new((Position::BEGINNING, Vec::new())));
+        let shared = (database.clone(), copies.clone(), sink.clone());
+        let main = async move |replica: Replica| {
+            let (database, copies, sink) = shared.clone();
+            for key in [None, Some("k0")] {
+                let name = format!("{} {key:?}", replica.node.replica());
+                let (database, copies) = (database.clone(), copies.clone());
+                tokio::spawn(async move { copy(database, key, name, copies).await });
+            }
+            let search = database.topic(ORDERS).subscription("search").await?;
+            Ok(replica
+                .node
+                .election("search")
+                .lead(move |term| fill(search.clone(), sink.clone(), term))
+                .await?)
+        };
+        cluster.start(2, main).await;
+
+        let lose_commits = async {
+            loop {
+                sleep(rand::random_range(0..8000) * MS).await;
+                let standby = database.snapshot();
+                sleep(rand::random_range(0..4000) * MS).await;
+                database.fail_over(standby);
+            }
+        };
+        tokio::select! {
+            () = with_faults(cluster, 40 * SECOND, sleep(40 * SECOND)) => {}
+            never = produce(&database) => never,
+            () = lose_commits => {}
+        }
+        cluster.heal().await;
+        sleep(120 * SECOND).await;
+        let copies = lock(&copies).clone();
+        assert_eq!(copies.len(), 4);
+        for (name, copy) in copies {
+            assert_eq!(copy, ids(&database, name.contains("k0").then_some("k0")), "I40: {name}");
+        }
+        assert_eq!(lock(&sink).1, ids(&database, None), "I40");
+
+        let backup = lock(&sink).clone();
+        database.topic(ORDERS).send("k0", &0).await?;
+        database.topic(ORDERS).subscription("search").await?.caught_up("k0", 5 * SECOND).await?;
+        assert_eq!(lock(&sink).1, ids(&database, None), "I38");
+        *lock(&sink) = backup;
+        sleep(15 * SECOND).await;
+        assert_eq!(lock(&sink).1, ids(&database, None), "a quiet sink repairs itself");
+        Ok(())
+    });
+}
+
+#[test]
+fn a_quiet_follower_gets_empty_pages_only_while_new_records_would_reach_it() {
+    for fault in ["refused", "hangs", "cannot look"] {
+        run(seeds(1), async |cluster| {
+            let database = cluster.resource(());
+            let (sender, mut items) = unbounded_channel();
+            let orders = database.topic(ORDERS);
+            let main = async move |_: Replica| {
+                let (mut pages, sender) = (orders.follow().await?, sender.clone());
+                Ok(tokio::spawn(async move {
+                    while let Some(page) = pages.next().await {
+                        sender.send(page.map(|page| page.events.len())).unwrap();
+                    }
+                }))
+            };
+            cluster.start(1, main).await;
+            let break_database = || match fault {
+                "cannot look" => refuse_looks(&database, Some("r1")),
+                _ => cut_off_database(cluster, "r1", fault == "hangs"),
+            };
+            sleep(25 * SECOND).await;
+            assert_eq!(Vec::from_iter(std::iter::from_fn(|| items.try_recv().ok())), [const { Ok(0) }; 3]);
+
+            break_database();
+            sleep(6 * SECOND).await;
+            cluster.heal().await;
+            refuse_looks(&database, None);
+            database.topic(ORDERS).send("k", &1).await?;
+            while items.recv().await.unwrap()? == 0 {}
+
+            break_database();
+            let began = Instant::now();
+            let end = items.recv().await.unwrap();
+            assert!(matches!(end, Err(FollowError::Unavailable(_))), "I40: {fault}: {end:?}");
+            assert!(began.elapsed() < 30 * SECOND, "{fault}");
+            Ok(())
+        });
+    }
+}
+
+#[test]
+#[ignore = "takes long"]
+fn thousands_of_followers_and_waiters_share_their_requests() {
+    run(seeds(1), async |cluster| {
+        let database = cluster.resource(());
+        let orders = database.topic(ORDERS);
+        let keys = Vec::from_iter((0..3000).map(|key| key.to_string()));
+        let mut followers =
+            try_join_all(keys.iter().map(|key| orders.follow().key(key).into_future())).await?;
+        assert!(topic_requests(&database).reads <= 5);
+
+        orders.subscribe("totals", 4, Start::First).await?;
+        try_join_all((0..).zip(&keys).map(|(value, key)| orders.send(key, &value))).await?;
+        for (value, pages) in (0..).zip(&mut followers) {
+            assert!(pages.next().await.unwrap()?.events.is_empty());
+            let events = pages.next().await.unwrap()?.events;
+            assert_eq!(Vec::from_iter(events.iter().map(|event| event.value)), [value], "I40");
+        }
+        let requests = topic_requests(&database);
+        assert!(requests.reads <= requests.looks + 3 && requests.reads < 150, "{requests:?}");
+        drop(followers);
+
+        let totals = orders.subscription("totals").await?;
+        let waits = join_all(keys.iter().map(|key| totals.caught_up(key, 10 * SECOND))).await;
+        assert!(waits.iter().all(Result::is_err), "I38");
+        let requests = topic_requests(&database);
+        assert!(requests.looks + requests.reads <= 6, "{requests:?}");
+        Ok(())
+    });
+}
