@@ -1,5 +1,7 @@
-//! The recipes of `guide/topics.md`, and the move from an outbox table.
+//! The recipes of `guide/topics.md` and `guide/following.md`, and the move from an outbox table.
 
+mod evolution;
+mod following;
 mod outbox;
 mod postgres;
 mod sqlite;
