@@ -151,9 +151,10 @@ impl LeaderTime {
             modified_at(stat)
         };
         let now = self.now();
-        match (ttl_start + ttl).saturating_sub(now) {
+        // The estimate of the time may be before the write. A vacant entry, whose TTL is zero, must not be live then.
+        match (ttl_start + ttl).saturating_sub(now).min(ttl) {
             Duration::ZERO => Liveness::Expired,
-            remaining => Liveness::Live(remaining.min(ttl)),
+            remaining => Liveness::Live(remaining),
         }
     }
 }
@@ -254,5 +255,12 @@ mod tests {
                 (is_live, is_overdue)
             );
         }
+        let lagging = LeaderTime {
+            epoch: 1,
+            epoch_start: Duration::ZERO,
+            time: Duration::ZERO,
+            received_at: BootClock.now(),
+        };
+        assert!(!lagging.liveness(&stat, Duration::ZERO).is_live());
     }
 }
