@@ -117,7 +117,7 @@ pub use install::install_marks;
 #[doc(hidden)]
 pub use install::{install_sql, upgrade_sql};
 #[doc(hidden)]
-pub use installer::Installer;
+pub use installer::{Installer, Scope};
 pub use marks::{Marks, accept, retire, write};
 pub use once::{OnceError, SlotTransaction, exactly_once};
 pub use opened::GenericOpened;

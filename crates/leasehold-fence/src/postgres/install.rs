@@ -4,8 +4,11 @@
 //! run of a schedule has taken effect.
 
 use super::{
-    Identifier, Isolation, commit, holders::holders, installer::Installer, objects::Objects, progress,
-    refused, topic,
+    Identifier, Isolation, commit,
+    holders::holders,
+    installer::{Installer, Scope},
+    objects::Objects,
+    progress, refused, topic,
 };
 use leasehold_core::FencedError;
 use leasehold_postgres_locks::work::FLUSH;
@@ -79,7 +82,7 @@ pub(crate) fn marks() -> Objects {
             script: files.concat().replace("@holders@", &holders("l.virtualtransaction = ANY (xacts)")),
             model_table: "mark",
             // A role that fences must not get the functions that retire marks or guard tables.
-            model_functions: "",
+            scope: Scope::NamedObjects { model_function: None },
         },
         public_functions: &["highest"],
         // Functions without a seal serve too, if they have the queue.

@@ -8,23 +8,34 @@
 //! Marks and topics decide by a [seal](super::objects) whether to install. The entities decide by the body of one of
 //! their functions, which their last release reads too.
 
-const CREATE_TABLE: [&str; 3] =
-    ["CREATE TABLE @schema@.", "CREATE TABLE IF NOT EXISTS @schema@.", "CREATE OR REPLACE VIEW @schema@."];
+const CREATE_TABLE: [&str; 2] = ["CREATE TABLE IF NOT EXISTS @schema@.", "CREATE OR REPLACE VIEW @schema@."];
 const CREATE_FUNCTION: [&str; 1] = ["CREATE OR REPLACE FUNCTION @schema@."];
 
 /// A script, and the models of the objects that it adds.
 #[derive(Debug)]
 pub struct Installer {
-    /// Statements of PL/pgSQL that may be repeated, with `@schema@` for the quoted schema. The schema may have
-    /// objects of users too, so only those count that the script creates by `CREATE TABLE`, `CREATE OR REPLACE VIEW` or
-    /// `CREATE OR REPLACE FUNCTION`. The script may use the variables `schema_id` and `command`, and set `new_owner`.
+    /// Statements of PL/pgSQL that may be repeated, with `@schema@` for the quoted schema. They may use the variables
+    /// `schema_id` and `command`, and set `new_owner`.
     pub script: String,
     /// The table whose rights and publications a new table gets. Its owner is the default of `new_owner`, which gets
     /// all new objects.
     pub model_table: &'static str,
-    /// A pattern of `LIKE` for the names of the model functions. Exactly the roles that may call one of those may call
-    /// a new function, if both agree in `SECURITY DEFINER`. Other new functions keep the rights that the script sets.
-    pub model_functions: &'static str,
+    /// Which objects of the schema count.
+    pub scope: Scope,
+}
+
+/// Which objects of a schema belong to an [`Installer`].
+#[derive(Debug, Clone, Copy)]
+pub enum Scope {
+    /// All do. Exactly the roles that may call any earlier function may call a new one.
+    WholeSchema,
+    /// The schema may have objects of users too. So only those count that the script creates by `CREATE TABLE IF NOT
+    /// EXISTS`, `CREATE OR REPLACE VIEW` or `CREATE OR REPLACE FUNCTION`.
+    NamedObjects {
+        /// Exactly the roles that may call this function may call a new one, if both agree in `SECURITY DEFINER`. Other
+        /// new functions keep the rights that the script sets.
+        model_function: Option<&'static str>,
+    },
 }
 
 impl Installer {
@@ -32,11 +43,16 @@ impl Installer {
     /// `pg_catalog`. A right that the session may not copy causes a warning with the statement.
     #[must_use]
     pub fn block(&self) -> String {
+        let (has_own_schema, model_function) = match self.scope {
+            Scope::WholeSchema => (true, None),
+            Scope::NamedObjects { model_function } => (false, model_function),
+        };
         include_str!("installer.sql")
+            .replace("@has own schema@", &has_own_schema.to_string())
             .replace("@functions@", &self.function_names())
             .replace("@tables@", &self.table_names())
             .replace("@model table@", self.model_table)
-            .replace("@model functions@", self.model_functions)
+            .replace("@model function@", model_function.unwrap_or_default())
             .replace("@script@", &self.script)
     }
 

@@ -10,7 +10,7 @@ use super::{
     revision::{INFERRED_REVISION, STORED_REVISION},
 };
 use crate::{StorageError, database::Revision};
-use leasehold_fence::postgres::Installer;
+use leasehold_fence::postgres::{Installer, Scope};
 use leasehold_postgres::{
     Schema,
     extension::{FLUSH, Query, may_hide_rows},
@@ -56,7 +56,7 @@ pub(crate) fn install_sql(lease_schema: &str) -> Result<String, StorageError> {
         include_str!("sql/upgrade.sql"),
     ];
     // The functions run with the rights of their caller, so a role that could call any of them may call the new ones.
-    let installer = Installer { script: parts.join("\n"), model_table: "owner", model_functions: "%" };
+    let installer = Installer { script: parts.join("\n"), model_table: "owner", scope: Scope::WholeSchema };
     let sql = include_str!("sql/install.sql")
         .replace("@installer@", &installer.block())
         .replace("@inferred revision@", &INFERRED_REVISION.replace('@', "@schema@."))
@@ -358,5 +358,5 @@ fn thorough_check(tables: &[String]) -> String {
 
 #[test]
 fn a_change_of_the_sql_raises_the_revision() {
-    crate::database::revision::assert_describes(&install_sql("leasehold").unwrap(), (4, 3_547_384_579));
+    crate::database::revision::assert_describes(&install_sql("leasehold").unwrap(), (4, 2_073_901_345));
 }

@@ -1,6 +1,10 @@
 //! The tables and functions of topics and their relays, and the rights to use them.
 
-use crate::postgres::{installer::Installer, objects::Objects, progress::unless};
+use crate::postgres::{
+    installer::{Installer, Scope},
+    objects::Objects,
+    progress::unless,
+};
 use leasehold_core::internal::feed::{
     destination::PAUSED,
     relay::{CLAIM_RENEWAL, CLAIM_TIME, MAX_COUNTED_ROWS, MAX_ERROR_BYTES, MAX_ROUND_BYTES},
@@ -64,7 +68,11 @@ pub(crate) fn objects() -> Objects {
         .replace("@paused@", PAUSED)
         .replace("@split@", SPLIT);
     // Only a role that consumes may look, so a producer gets no new function.
-    let installer = Installer { script, model_table: "topic_subscription", model_functions: "topic_look" };
+    let installer = Installer {
+        script,
+        model_table: "topic_subscription",
+        scope: Scope::NamedObjects { model_function: Some("topic_look") },
+    };
     // A program without topics must start without them, and one with topics names what it lacks.
     Objects { name: "topics", revision: 2, installer, public_functions: &[], usable: "true" }
 }

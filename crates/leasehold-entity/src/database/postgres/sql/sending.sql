@@ -49,6 +49,3 @@ END $$;
 IF NOT EXISTS (SELECT FROM pg_trigger WHERE tgrelid = '@schema@.message'::regclass AND tgname = 'advance_ids') THEN
   CREATE TRIGGER advance_ids BEFORE INSERT ON @schema@.message FOR EACH STATEMENT EXECUTE FUNCTION @schema@.advance_ids();
 END IF;
-
--- The function has its owner's rights. A trigger needs no right to call it.
-REVOKE ALL ON FUNCTION @schema@.advance_ids() FROM PUBLIC;
