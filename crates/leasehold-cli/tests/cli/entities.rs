@@ -490,7 +490,7 @@ fn an_upgrade_that_is_left_out_fails(site: &Site, owner: &str) {
     let migrate = format!("doctor --migrate --database {owner}");
     // The text of `assign` has the revision. Making the trigger again needs a lock on the messages.
     site.sql(
-        "DO $$ BEGIN EXECUTE regexp_replace(pg_get_functiondef('@assign'::regproc), 'int := [0-9]+', 'int := 2'); END $$;
+        "DO $$ BEGIN EXECUTE regexp_replace(pg_get_functiondef('@assign'::regproc), 'int := [0-9]+', 'int := 3'); END $$;
          DROP FUNCTION @advance_ids CASCADE",
     );
     assert!(site.text("doctor").contains("old-tables"));

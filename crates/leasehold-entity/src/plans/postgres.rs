@@ -147,9 +147,6 @@ async fn run_rare_statements(requests: &mut Requests<'_, LogObserver>) {
     let part = sources::constant("database/postgres/counts.rs", "PART");
     requests.query("count a part of a large backlog", LOOKUP, part, &["k", "10", "100", "1", "4"]).await;
 
-    let find = sources::constant("database/postgres/revision.rs", "FIND_MARKED_RECEIPT");
-    requests.query("look for receipts that need a migration", LOOKUP, find, &[]).await;
-
     // After a lock wait, a commit checks whether one of its own rows is locked. Lock a receipt to trigger
     // that query.
     requests

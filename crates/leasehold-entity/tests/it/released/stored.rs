@@ -157,6 +157,8 @@ async fn assert_revision_2_is_whole(cluster: &Cluster, url: &str, release: &str)
 #[tokio::test]
 async fn a_sqlite_file_of_revision_2_opens_whole() {
     let (cluster, url) = sqlite_of(WITH_BULK_SENDS);
+    // A replica migrates the file as it starts, and the command line refuses it until then.
+    Storage::connect(&url).await.unwrap();
     assert_revision_2_is_whole(&cluster, &url, WITH_BULK_SENDS).await;
 }
 
@@ -178,6 +180,9 @@ async fn assert_whole_with_kept_fields(cluster: &Cluster, url: &str, release: &s
 async fn a_sqlite_file_with_kept_fields_opens_whole() {
     for release in [WITH_KEPT_FIELDS, WITH_FILTERS, WITH_REVISION_3] {
         let (cluster, url) = sqlite_of(release);
+        if release != WITH_REVISION_3 {
+            Storage::connect(&url).await.unwrap();
+        }
         assert_whole_with_kept_fields(&cluster, &url, release).await;
     }
 }
